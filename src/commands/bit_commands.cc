@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "commands/formatters.h"
 #include "commands/table.h"
+#include "types/table.h"
 
 namespace flux::commands {
 namespace {
@@ -108,7 +109,6 @@ static void cmd_setbit(Call& call, Arguments arguments) {
 }
 
 static void cmd_bitcount(Call& call, Arguments arguments) {
-  if (arguments.size() == 3) return call.reply_error(kSyntaxError);
   api::BitRange range;
   if (const auto error = read_bit_range(arguments.subspan(2), range); !error.empty()) return call.reply_error(error);
   query_key(call, arguments[1], {api::Aspect::kBitCount, write_fields(range)}, format_number);
@@ -130,7 +130,7 @@ static void cmd_bitpos(Call& call, Arguments arguments) {
 
 static void cmd_bitop(Call& call, Arguments arguments) {
   const auto operation = enum_named<api::CombineBits::Operation>(arguments[1], {"and", "or", "xor", "not"});
-  if (!operation) return call.reply_error(kSyntaxError);
+  if (!operation) return call_row(call, *types::find_row("bitop"), arguments);
   const std::string sources = api::write_strings(arguments.subspan(3));
   write_one(call, api::CombineBits{.operation = *operation, .destination = arguments[2], .sources = sources},
             format_integer);
@@ -162,13 +162,13 @@ static void cmd_bitfield_ro(Call& call, Arguments arguments) {
 
 void add_bit_commands(Rows& rows) {
   rows.group = "bitmap";
-  rows.add("bitcount", "key [start end [BYTE|BIT]]", -2, kOneKey, kReadsValues, cmd_bitcount,
+  rows.add("bitcount", "key [start [end [BYTE|BIT]]]", -2, kOneKey, kReadsValues, cmd_bitcount,
            "Counts the bits that are set.");
   rows.add("bitfield", "key [GET type offset|(SET|INCRBY) type offset value|OVERFLOW (WRAP|SAT|FAIL)] ...", -2, kOneKey,
            kWritesKeys, cmd_bitfield, "Reads and changes integers within a value.");
   rows.add("bitfield_ro", "key [GET type offset] ...", -2, kOneKey, kReadsValues, cmd_bitfield_ro,
            "Reads integers within a value.");
-  rows.add("bitop", "(AND|OR|XOR|NOT) destination key ...", -4, {2, -1, 1}, kWritesKeys, cmd_bitop,
+  rows.add("bitop", "(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) destination key ...", -4, {2, -1, 1}, kWritesKeys, cmd_bitop,
            "Combines values bit by bit.");
   rows.add("bitpos", "key bit [start [end [BYTE|BIT]]]", -3, kOneKey, kReadsValues, cmd_bitpos,
            "Finds the first bit that is set, or clear.");

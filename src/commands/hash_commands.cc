@@ -13,17 +13,22 @@ namespace flux::commands {
 namespace {
 
 // The forms in which the strings of an answer are returned.
-enum ListForm : int64_t { kAsArray, kAsMap, kAsPairs, kAsFirst, kAsPage };
+enum ListForm : int64_t { kAsArray, kAsMap, kAsPairs, kAsFirst, kAsPage, kAsPageOfNames };
 
 void format_list(Reply& reply, const api::ReadReply& answer, int64_t form) {
   const Result<api::Strings> list = api::read_strings(answer.items.front().value);
   if (!list.ok()) return reply.error(list.status());
   std::span<const std::string_view> strings = *list;
   if (form == kAsFirst) return strings.empty() ? reply.null() : reply.bulk(strings.front());
-  if (form == kAsPage) {
+  if (form == kAsPage || form == kAsPageOfNames) {
     reply.array(2);
     reply.bulk(strings.empty() ? "0" : strings.front());
     if (!strings.empty()) strings = strings.subspan(1);
+  }
+  if (form == kAsPageOfNames) {
+    reply.array(strings.size() / 2);
+    for (size_t i = 0; i + 1 < strings.size(); i += 2) reply.bulk(strings[i]);
+    return;
   }
   const bool nests = form == kAsPairs && reply.protocol() >= 3;
   form == kAsMap ? reply.map(strings.size() / 2) : reply.array(nests ? strings.size() / 2 : strings.size());
@@ -144,19 +149,25 @@ static void cmd_hscan(Call& call, Arguments arguments) {
   const char* const end = arguments[2].data() + arguments[2].size();
   const std::from_chars_result parsed = std::from_chars(arguments[2].data(), end, scan.cursor);
   if (parsed.ec != std::errc() || parsed.ptr != end) return call.reply_error("ERR invalid cursor");
-  for (size_t i = 3; i < arguments.size(); i += 2) {
-    if (i + 1 == arguments.size()) return call.reply_error(kSyntaxError);
-    if (equals_ignoring_case(arguments[i], "match")) {
-      scan.pattern = arguments[i + 1] == "*" ? std::nullopt : std::optional(arguments[i + 1]);
-    } else if (equals_ignoring_case(arguments[i], "count")) {
-      const std::optional<int64_t> count = parse_integer(arguments[i + 1]);
+  ListForm form = kAsPage;
+  for (size_t i = 3; i < arguments.size(); ++i) {
+    const bool has_value = i + 1 < arguments.size();
+    if (equals_ignoring_case(arguments[i], "novalues")) {
+      form = kAsPageOfNames;
+    } else if (equals_ignoring_case(arguments[i], "noscores")) {
+      return call.reply_error("ERR NOSCORES option can only be used in ZSCAN");
+    } else if (has_value && equals_ignoring_case(arguments[i], "match")) {
+      const std::string_view pattern = arguments[++i];
+      scan.pattern = pattern == "*" ? std::nullopt : std::optional(pattern);
+    } else if (has_value && equals_ignoring_case(arguments[i], "count")) {
+      const std::optional<int64_t> count = parse_integer(arguments[++i]);
       if (!count || *count < 1) return call.reply_error(count ? kSyntaxError : kNotInteger);
       scan.count = static_cast<uint64_t>(*count);
     } else {
       return call.reply_error(kSyntaxError);
     }
   }
-  query_key(call, arguments[1], {api::Aspect::kHashScan, write_fields(scan)}, format_list, kAsPage);
+  query_key(call, arguments[1], {api::Aspect::kHashScan, write_fields(scan)}, format_list, form);
 }
 
 void add_hash_commands(Rows& rows) {
@@ -173,7 +184,7 @@ void add_hash_commands(Rows& rows) {
   rows.add("hmget", "key field ...", -3, kOneKey, kReadsValues, cmd_hmget, "Returns the values of several fields.");
   rows.add("hmset", "key (field value) ...", -4, kOneKey, kWritesKeys, cmd_hmset, "The old form of HSET.");
   rows.add("hrandfield", "key [count [WITHVALUES]]", -2, kOneKey, kReadsKeys, cmd_hrandfield, "Returns random fields.");
-  rows.add("hscan", "key cursor [MATCH pattern] [COUNT count]", -3, kOneKey, kReadsKeys, cmd_hscan,
+  rows.add("hscan", "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", -3, kOneKey, kReadsKeys, cmd_hscan,
            "Walks the fields, a page at a time.");
   rows.add("hset", "key (field value) ...", -4, kOneKey, kWritesKeys, cmd_hset, "Sets fields.");
   rows.add("hsetnx", "key field value", 4, kOneKey, kWritesKeys, cmd_hsetnx, "Sets a field if it does not exist.");

@@ -4,9 +4,15 @@
 
 #include <charconv>
 
+#include "base/shortest_digits.h"
+
 namespace flux::types {
 
-void Answer::real(double number) { text(AnswerKind::kDouble, score_text(number)); }
+void Answer::real(double number) { text(AnswerKind::kDouble, digits_of(number)); }
+
+std::string Answer::digits_of(double number) const {
+  return context_.store.cluster_version() >= kVersion3 ? shortest_digits(number) : score_text(number);
+}
 
 void Answer::text(AnswerKind kind, std::string_view bytes) {
   if (out_.out().size() + bytes.size() > bytes_max_) {

@@ -46,6 +46,8 @@ class Answer {
   void string(std::string_view bytes) { text(AnswerKind::kString, bytes); }
   void ok() { text(AnswerKind::kStatus, "OK"); }
   void real(double number);
+  // The text of real(). From cluster version 3 on, it has the fewest digits.
+  std::string digits_of(double number) const;
   void text(AnswerKind kind, std::string_view bytes);
 
   // The elements follow.
@@ -74,7 +76,7 @@ struct AnswerToken {
 // Malformed bytes fail the decoder.
 AnswerToken read_token(Decoder& answer);
 
-// A number as Redis 7.0 prints it: with 17 significant digits, or "inf".
+// A number as Redis 7.0 prints it: with 17 significant digits, or "inf". Contents and feeds have scores so.
 std::string score_text(double number);
 
 }  // namespace flux::types

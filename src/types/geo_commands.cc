@@ -108,6 +108,9 @@ struct PlacesDistance {
 
 // The commands that search differ only in their words.
 struct AreaSearch {
+  static constexpr uint64_t kCornersMax = 10'000;
+  static constexpr uint64_t kSidesPerStep = 16;  // of the counted work
+
   std::optional<Place> middle;
   std::optional<std::string_view> member;  // in the middle
   std::optional<double> radius, width, height;
@@ -117,6 +120,7 @@ struct AreaSearch {
   bool takes_any = false, with_distance = false, with_score = false, with_place = false;
   bool stores = false, stores_distance = false;
   bool is_geosearch = false;  // its destination is the first key, and not the second
+  Several<Place> corners;     // of a polygon, which takes the place of the middle. Only PolygonSearch stores them
   static void fields(auto& self, auto& io) {
     io(self.middle, self.member, self.radius, self.width, self.height, self.unit, self.order, self.most);
     io(flags(self.takes_any, self.with_distance, self.with_score, self.with_place, self.stores, self.stores_distance,
@@ -144,26 +148,45 @@ struct AreaSearch {
   }
   template <bool must_store>
   static AreaSearch parse_geosearch(Args& args) {
+    return parse_area(args, must_store, false);
+  }
+  static AreaSearch parse_area(Args& args, bool must_store, bool takes_polygon) {
     args.keys(must_store ? 2 : 1);
     AreaSearch search{.stores = must_store, .is_geosearch = true};
     while (!args.done()) {
-      if (!search.middle && args.option("frommember", 1)) {
-        search.member = args.word();
-      } else if (!search.member && args.option("fromlonlat", 2)) {
-        search.middle = parse_place(args);
-      } else if (!search.width && args.option("byradius", 2)) {
-        search.parse_radius(args);
-      } else if (!search.radius && args.option("bybox", 3)) {
-        search.width = args.score("need numeric width"), search.height = args.score("need numeric height");
-        if (search.width < 0 || search.height < 0) args.fail("height or width cannot be negative");
-        search.unit = parse_unit(args);
+      const bool has_middle_or_size = search.middle || search.member || search.radius || search.width;
+      if (takes_polygon && !has_middle_or_size && args.option("bypolygon", 2)) {
+        search.parse_corners(args);
       } else if (must_store && args.option("storedist")) {
         search.stores_distance = true;
-      } else {
+      } else if (!search.corners.empty() || !search.parse_middle_or_size(args)) {
         search.parse_option(args);
       }
     }
     return search.check(args), search;
+  }
+  // Returns whether it has taken an option.
+  bool parse_middle_or_size(Args& args) {
+    if (!middle && args.option("frommember", 1)) {
+      member = args.word();
+    } else if (!member && args.option("fromlonlat", 2)) {
+      middle = parse_place(args);
+    } else if (!width && args.option("byradius", 2)) {
+      parse_radius(args);
+    } else if (!radius && args.option("bybox", 3)) {
+      width = args.score("need numeric width"), height = args.score("need numeric height");
+      if (width < 0 || height < 0) args.fail("height or width cannot be negative");
+      unit = parse_unit(args);
+    } else {
+      return false;
+    }
+    return true;
+  }
+  void parse_corners(Args& args) {
+    const int64_t count = args.integer("invalid number of vertices");
+    if (count < 3 || static_cast<uint64_t>(count) > args.left() / 2)
+      args.fail("GEOSEARCH BYPOLYGON must have at least 3 vertices");
+    for (corners.clear(); std::ssize(corners) < count && args.ok();) corners.push_back(parse_place(args));
   }
   void parse_radius(Args& args) {
     radius = args.score("need numeric radius");
@@ -190,9 +213,9 @@ struct AreaSearch {
       args.fail(fmt::format("{} is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
                             is_geosearch ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS"));
     }
-    if (!middle && !member)
+    if (!middle && !member && corners.empty())
       args.fail(fmt::format("exactly one of FROMMEMBER or FROMLONLAT can be specified for {}", args.typed_name()));
-    if (!radius && !width)
+    if (!radius && !width && corners.empty())
       args.fail(fmt::format("exactly one of BYRADIUS and BYBOX can be specified for {}", args.typed_name()));
     if (takes_any && most == 0) args.fail("the ANY argument requires COUNT argument");
   }
@@ -222,20 +245,31 @@ struct AreaSearch {
     return keys.ok();
   }
   std::vector<Found> find(Keys& keys, const SortedSet& set) const {
+    if (set.size() == 0) return {};
+    if (corners.empty()) {
+      const std::optional<Area> area = area_in(keys, set);
+      return area ? find_in(*area, keys, set) : std::vector<Found>();
+    }
+    if (!is_unit(unit) || !std::ranges::all_of(corners, &Place::is_valid))
+      keys.fail("the area of a search is malformed");
+    if (!keys.allows(corners.size(), kCornersMax)) return {};
+    keys.count(corners.size());
+    return find_in(Polygon({corners.begin(), corners.end()}), keys, set);
+  }
+  std::vector<Found> find_in(const auto& area, Keys& keys, const SortedSet& set) const {
     // A search with ANY looks at so many members before it asks whether it has enough.
     constexpr uint64_t kStep = 256;
     std::vector<Found> found;
-    const std::optional<Area> area = set.size() > 0 ? area_in(keys, set) : std::nullopt;
-    if (!area) return found;
     uint64_t seen = 0, bytes = 0;
-    for (const Area::Scores& cell : area->cover()) {
+    for (const Area::Scores& cell : area.cover()) {
       Span left = set.span_of(ScoreBound{cell.first}, ScoreBound{cell.end, true});
       while (left.count > 0 && !(takes_any && found.size() >= most)) {
         const Span step{left.first, takes_any ? std::min(left.count, kStep) : left.count};
         if (!keys.allows(seen += step.count)) return {};
         set.visit(step, Direction::kForward, [&](Scored each) {
+          if (!corners.empty()) keys.count(corners.size() / kSidesPerStep);
           if (double meters = 0;
-              area->has(Place::of_score(each.score), meters) && allows_bytes(keys, bytes += each.member.size()))
+              area.has(Place::of_score(each.score), meters) && allows_bytes(keys, bytes += each.member.size()))
             found.push_back({meters, found.size(), each.score, std::string(each.member)});
         });
         left = Span::between(step.first + step.count, left.first + left.count);
@@ -272,6 +306,13 @@ struct AreaSearch {
   }
 };
 
+// GEOSEARCH and GEOSEARCHSTORE with BYPOLYGON.
+template <bool must_store>
+struct PolygonSearch : AreaSearch {
+  static void fields(auto& self, auto& io) { AreaSearch::fields(self, io), io(self.corners); }
+  static PolygonSearch parse(Args& args) { return {parse_area(args, must_store, true)}; }
+};
+
 }  // namespace
 
 Rows geo_rows() {
@@ -285,14 +326,20 @@ Rows geo_rows() {
                            "key [member ...]"),
       row<PlacesDistance>(v2, 163, "geodist", -4, kOneKey, kReads, kSmall, "Returns the distance between two members.",
                           "key member member [M|KM|FT|MI]"),
-      row<AreaSearch, &AreaSearch::parse_geosearch<false>>(
-          v2, 164, "geosearch", -7, kOneKey, kReads, kAll, "Returns the members in a circle or a box.",
-          "key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI) "
-          "[ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
-      row<AreaSearch, &AreaSearch::parse_geosearch<true>>(
-          v2, 165, "geosearchstore", -8, kTwoKeys, kGrows, kAll, "Stores the members in a circle or a box.",
-          "destination source (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) "
-          "(M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]"),
+      row<AreaSearch, &AreaSearch::parse_geosearch<false>>(v2, 164, "geosearch", -7, kOneKey, kReads, kAll,
+                                                           "Returns the members in a circle or a box."),
+      row<PolygonSearch<false>>(
+          kVersion3, 236, "geosearch", -7, kOneKey, kReads, kAll,
+          "Returns the members in a circle, a box or a polygon.",
+          "key ((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI)|"
+          "BYPOLYGON count (longitude latitude) ...) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
+      row<AreaSearch, &AreaSearch::parse_geosearch<true>>(v2, 165, "geosearchstore", -8, kTwoKeys, kGrows, kAll,
+                                                          "Stores the members in a circle or a box."),
+      row<PolygonSearch<true>>(
+          kVersion3, 237, "geosearchstore", -8, kTwoKeys, kGrows, kAll,
+          "Stores the members in a circle, a box or a polygon.",
+          "destination source ((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) "
+          "(M|KM|FT|MI)|BYPOLYGON count (longitude latitude) ...) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]"),
       row<AreaSearch, &AreaSearch::parse_georadius<false, true>>(
           v2, 166, "georadius", -6, kKeyThenCounted, kGrows, kAll, "Returns or stores the members around a place.",
           "key longitude latitude radius (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] "

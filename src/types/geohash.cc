@@ -70,6 +70,25 @@ int grid_bits_for(double radius, double latitude) {
   return std::max(bits, 1);
 }
 
+Area::Scores scores_of_cell(uint64_t column, uint64_t row, int bits) {
+  const uint64_t number = interleave(column, row);
+  const int finer = 2 * (kGridBits - bits);
+  return {static_cast<double>(number << finer), static_cast<double>((number + 1) << finer)};
+}
+
+// Places on the upper bounds lie in no cell.
+constexpr Area::Scores kBeyondCells{0x1p52, 0x1p54};
+
+// The angle of a vector, from -180 to 180 degrees.
+double degrees_of(double x, double y) {
+  const double length = std::sqrt(x * x + y * y);
+  if (length == 0) return 0;
+  // The arcsine of the shorter side is the more exact one.
+  const double smaller = arcsine(std::min(std::min(std::fabs(x), std::fabs(y)) / length, 1.0)) / kRadiansOfDegree;
+  const double acute = std::fabs(y) <= std::fabs(x) ? smaller : 90 - smaller;
+  return std::copysign(x < 0 ? 180 - acute : acute, y);
+}
+
 }  // namespace
 
 Place Place::of_score(double score) {
@@ -127,13 +146,61 @@ std::vector<Area::Scores> Area::cover() const {
   std::vector<Scores> cells;
   for (const auto& [east, north] : kSteps) {
     if (bits > 1 && !(columns().needs(east) && rows().needs(north))) continue;
-    const uint64_t number = interleave(columns().cell_at(east), rows().cell_at(north));
-    const int finer = 2 * (kGridBits - bits);
-    const Scores cell{static_cast<double>(number << finer), static_cast<double>((number + 1) << finer)};
+    const Scores cell = scores_of_cell(columns().cell_at(east), rows().cell_at(north), bits);
     if (std::ranges::find(cells, cell) == cells.end()) cells.push_back(cell);
   }
-  cells.push_back({0x1p52, 0x1p54});  // places on the upper bounds, which lie in no cell
+  cells.push_back(kBeyondCells);
   return cells;
+}
+
+Polygon::Polygon(std::vector<Place> corners)
+    : corners_(std::move(corners)), south_west_(corners_.front()), north_east_(corners_.front()) {
+  double x = 0, y = 0, z = 0;
+  for (const auto [longitude, latitude] : corners_) {
+    south_west_ = {std::min(south_west_.longitude, longitude), std::min(south_west_.latitude, latitude)};
+    north_east_ = {std::max(north_east_.longitude, longitude), std::max(north_east_.latitude, latitude)};
+    const double from_axis = cosine(latitude * kRadiansOfDegree);
+    x += from_axis * cosine(longitude * kRadiansOfDegree);
+    y += from_axis * sine(longitude * kRadiansOfDegree);
+    z += sine(latitude * kRadiansOfDegree);
+  }
+  middle_ = {degrees_of(x, y), degrees_of(std::sqrt(x * x + y * y), z)};
+}
+
+// A place is inside if an odd number of sides crosses its parallel to the east of it.
+bool Polygon::has(Place place, double& meters) const {
+  size_t crossings = 0;
+  Place from = corners_.back();
+  for (const Place to : corners_) {
+    if ((from.latitude > place.latitude) != (to.latitude > place.latitude)) {
+      const double share = (place.latitude - to.latitude) / (from.latitude - to.latitude);
+      if (to.longitude + share * (from.longitude - to.longitude) > place.longitude) ++crossings;
+    }
+    from = to;
+  }
+  if (crossings % 2 == 0) return false;
+  meters = middle_.meters_to(place);
+  return true;
+}
+
+std::vector<Area::Scores> Polygon::cover() const {
+  constexpr uint64_t kCellsOfAxisMax = 4;
+  // Returns the first and the last cell of a stretch.
+  const auto cells_of = [](Axis axis, double low, double high) {
+    const uint64_t last = (uint64_t{1} << axis.bits) - 1;
+    return std::pair(std::min(axis.cell_of(low), last), std::min(axis.cell_of(high), last));
+  };
+  for (int bits = kGridBits;; --bits) {
+    const auto [west, east] = cells_of({kLongitudes.bound, bits}, south_west_.longitude, north_east_.longitude);
+    const auto [south, north] = cells_of({kLatitudes.bound, bits}, south_west_.latitude, north_east_.latitude);
+    if (std::max(east - west, north - south) >= kCellsOfAxisMax) continue;
+    std::vector<Area::Scores> cells;
+    for (uint64_t column = west; column <= east; ++column) {
+      for (uint64_t row = south; row <= north; ++row) cells.push_back(scores_of_cell(column, row, bits));
+    }
+    cells.push_back(kBeyondCells);
+    return cells;
+  }
 }
 
 }  // namespace flux::types

@@ -44,4 +44,21 @@ struct Area {
   std::vector<Scores> cover() const;
 };
 
+// An area whose sides are straight lines between longitudes and latitudes. So none crosses the 180th meridian.
+class Polygon {
+ public:
+  // REQUIRES: there are corners, and all are valid.
+  explicit Polygon(std::vector<Place> corners);
+
+  // As in Area. The middle is the mean of the corners on the sphere.
+  bool has(Place place, double& meters) const;
+  // Up to sixteen cells that cover the polygon.
+  std::vector<Area::Scores> cover() const;
+
+ private:
+  std::vector<Place> corners_;
+  Place middle_;
+  Place south_west_, north_east_;  // of the box around the corners
+};
+
 }  // namespace flux::types

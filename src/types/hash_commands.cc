@@ -269,7 +269,7 @@ Rows hash_rows() {
       row<HashGetExpire>(v2, 2, "hgetex", -5, kOneKey, kFrees, kSome, "Returns fields of a hash and sets their expiry.",
                          "key [(EX|PX|EXAT|PXAT) time|PERSIST] FIELDS numfields field ..."),
       row<HashSetExpire>(v2, 3, "hsetex", -6, kOneKey, kGrows, kSmall, "Sets fields of a hash with their expiry.",
-                         "key [FNX|FXX] [(EX|PX|EXAT|PXAT) time|KEEPTTL] FIELDS numfields (field value) ..."),
+                         "key [NX|XX] [FNX|FXX] [(EX|PX|EXAT|PXAT) time|KEEPTTL] FIELDS numfields (field value) ..."),
       row_of_expire<kSecondsFromNow>(4, "hexpire", "Lets fields expire in some seconds."),
       row_of_expire<kMillisFromNow>(5, "hpexpire", "Lets fields expire in some milliseconds."),
       row_of_expire<kSecondsUnix>(6, "hexpireat", "Lets fields expire at a Unix time in seconds."),

@@ -87,6 +87,8 @@ class Keys {
   // Fails with kTooLarge if one command cannot take so many elements. Returns ok().
   bool allows(uint64_t elements, uint64_t most = api::kElementsPerCommandMax);
   const api::SizeLimits& limits() const { return context_.limits(); }
+  // See Store::cluster_version().
+  ClusterVersion cluster_version() const { return context_.store.cluster_version(); }
 
   // Stores what was saved. Returns whether a key has changed. REQUIRES: ok().
   bool commit(Version version);

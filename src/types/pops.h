@@ -50,7 +50,9 @@ struct Scan {
   uint64_t count = 10;
   std::optional<std::string_view> pattern;
   static void fields(auto& self, auto& io) { io(self.cursor, self.count, self.pattern); }
-  static Scan parse(Args& args) {
+  static Scan parse(Args& args) { return parse_words(args, nullptr); }
+  // `omits_scores`: null unless NOSCORES is an option.
+  static Scan parse_words(Args& args, bool* omits_scores) {
     Scan scan;
     const std::string_view number = args.word();
     const auto [end, error] = std::from_chars(number.begin(), number.end(), scan.cursor);
@@ -59,6 +61,10 @@ struct Scan {
       if (args.option("match", 1)) {
         scan.pattern = args.word();
         if (scan.pattern->size() > kPatternBytesMax) args.fail("the pattern is too long");
+      } else if (args.option("noscores")) {
+        omits_scores != nullptr ? void(*omits_scores = true) : args.fail("NOSCORES option can only be used in ZSCAN");
+      } else if (args.option("novalues")) {
+        args.fail("NOVALUES option can only be used in HSCAN");
       } else if (const int64_t most = args.option("count", 1) ? args.integer() : 0; most >= 1) {
         scan.count = static_cast<uint64_t>(most);
       } else {
@@ -78,7 +84,7 @@ struct Scan {
       ++seen, work += member.size() * (1 + pattern_bytes);  // a match may take the product of both sizes
       if (pattern && (pattern_bytes > kPatternBytesMax || !glob_match(*pattern, member))) return;
       found.emplace_back(member);
-      if (score) found.push_back(score_text(*score));
+      if (score) found.push_back(answer.digits_of(*score));
     };
     auto place = static_cast<uint32_t>(cursor);
     do place = visit_from(place, take);

@@ -46,9 +46,10 @@ struct Combining {
   Aggregate how = Aggregate::kSum;
   bool with_scores = false;
   uint64_t limit = 0;
+  bool counts = false;  // AGGREGATE COUNT: a sum in which each score is 1. Only SortedCombineOrCount stores it
   static void fields(auto& self, auto& io) { io(self.weights, self.how, self.with_scores, self.limit); }
 
-  static Combining parse(Args& args, Algebra algebra, Output output) {
+  static Combining parse(Args& args, Algebra algebra, Output output, bool may_count = false) {
     if (output == Output::kStore) args.key();
     const int64_t given = args.integer();
     if (given < 1) args.fail(fmt::format("at least 1 input key is needed for '{}' command", args.name()));
@@ -61,9 +62,10 @@ struct Combining {
         combining.weights.resize(count);
         for (double& weight : combining.weights) weight = args.score("weight value is not a float");
       } else if (has_scores && args.option("aggregate", 1)) {
-        combining.how = args.option("sum")          ? Aggregate::kSum
-                        : args.either("min", "max") ? Aggregate::kMin
-                                                    : Aggregate::kMax;
+        combining.counts = may_count && args.option("count");
+        combining.how = combining.counts || args.option("sum") ? Aggregate::kSum
+                        : args.either("min", "max")            ? Aggregate::kMin
+                                                               : Aggregate::kMax;
       } else if (output == Output::kAnswer && args.option("withscores")) {
         combining.with_scores = true;
       } else if (output == Output::kCount && args.option("limit", 1)) {
@@ -89,6 +91,8 @@ struct Combining {
     return sources;
   }
 
+  double weighted(double score, const Source& source) const { return counts ? source.weight : score * source.weight; }
+
   // Returns the scores and the members of the result, in order.
   std::vector<std::pair<double, std::string>> combine(Keys& keys, size_t first, Algebra algebra) const {
     const std::vector<Source> sources = open_sources(keys, first, algebra);
@@ -103,7 +107,7 @@ struct Combining {
       for (const Source& source : sources) {
         if (!keys.allows(source.size())) break;
         source.visit([&](Scored each) {
-          const double score = or_zero(each.score * source.weight);
+          const double score = or_zero(weighted(each.score, source));
           if (const auto place = places.find(each.member); place != places.end()) {
             result[place->second].first = aggregate(how, result[place->second].first, score);
           } else if (result.size() < most) {
@@ -116,11 +120,11 @@ struct Combining {
     } else {
       result.reserve(sources.front().size());
       sources.front().visit([&](Scored each) {
-        double total = or_zero(each.score * sources.front().weight);
+        double total = or_zero(weighted(each.score, sources.front()));
         for (const Source& other : std::span(sources).subspan(1)) {
           const std::optional<double> score = other.score_of(each.member);
           if (score.has_value() == (algebra == Algebra::kDifference)) return;
-          if (score) total = aggregate(how, total, *score * other.weight);
+          if (score) total = aggregate(how, total, weighted(*score, other));
         }
         result.emplace_back(total, each.member);
       });
@@ -155,7 +159,22 @@ struct SortedCombine {
 };
 
 template <Algebra algebra, Output output>
-Row row_of_algebra(uint16_t number, std::string_view name, std::string_view summary, std::string_view syntax) {
+struct SortedCombineOrCount : SortedCombine<algebra, output> {
+  static void fields(auto& self, auto& io) { io(self.combining, self.combining.counts); }
+  static SortedCombineOrCount parse(Args& args) { return {{Combining::parse(args, algebra, output, true)}}; }
+};
+
+// Returns the row that adds AGGREGATE COUNT to an older one.
+template <Algebra algebra, Output output>
+Row row_with_count(uint16_t number, const Row& older) {
+  return row<SortedCombineOrCount<algebra, output>>(
+      kVersion3, number, older.name, older.arity, older.keys, older.memory, older.work, older.summary,
+      output == Output::kStore ? "destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX|COUNT)]"
+                               : "numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]");
+}
+
+template <Algebra algebra, Output output>
+Row row_of_algebra(uint16_t number, std::string_view name, std::string_view summary, std::string_view syntax = {}) {
   constexpr bool kStores = output == Output::kStore;
   return row<SortedCombine<algebra, output>>(kVersion2, number, name, kStores ? -4 : -3,
                                              kStores ? kKeyThenCounted : kCountedKeys, kStores ? kGrows : kReads, kAll,
@@ -167,19 +186,22 @@ Row row_of_algebra(uint16_t number, std::string_view name, std::string_view summ
 Rows sorted_set_algebra_rows() {
   using enum Algebra;
   using enum Output;
+  const Row zunion = row_of_algebra<kUnion, kAnswer>(98, "zunion", "Returns the union of sorted sets.");
+  const Row zinter = row_of_algebra<kIntersection, kAnswer>(99, "zinter", "Returns the intersection of sorted sets.");
+  const Row zunionstore = row_of_algebra<kUnion, kStore>(101, "zunionstore", "Stores the union of sorted sets.");
+  const Row zinterstore =
+      row_of_algebra<kIntersection, kStore>(102, "zinterstore", "Stores the intersection of sorted sets.");
   return {
-      row_of_algebra<kUnion, kAnswer>(98, "zunion", "Returns the union of sorted sets.",
-                                      "numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]"),
-      row_of_algebra<kIntersection, kAnswer>(
-          99, "zinter", "Returns the intersection of sorted sets.",
-          "numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]"),
+      zunion,
+      zinter,
+      zunionstore,
+      zinterstore,
+      row_with_count<kUnion, kAnswer>(232, zunion),
+      row_with_count<kIntersection, kAnswer>(233, zinter),
+      row_with_count<kUnion, kStore>(234, zunionstore),
+      row_with_count<kIntersection, kStore>(235, zinterstore),
       row_of_algebra<kDifference, kAnswer>(100, "zdiff", "Returns the members of a sorted set that others lack.",
                                            "numkeys key ... [WITHSCORES]"),
-      row_of_algebra<kUnion, kStore>(101, "zunionstore", "Stores the union of sorted sets.",
-                                     "destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)]"),
-      row_of_algebra<kIntersection, kStore>(
-          102, "zinterstore", "Stores the intersection of sorted sets.",
-          "destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE (SUM|MIN|MAX)]"),
       row_of_algebra<kDifference, kStore>(103, "zdiffstore", "Stores the members of a sorted set that others lack.",
                                           "destination numkeys key ..."),
       row_of_algebra<kIntersection, kCount>(104, "zintercard", "Counts the intersection of sorted sets.",

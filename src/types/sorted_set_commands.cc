@@ -375,12 +375,27 @@ struct SortedScan {
   Scan scan;
   static void fields(auto& self, auto& io) { io(self.scan); }
   static SortedScan parse(Args& args) { return args.key(), SortedScan{Scan::parse(args)}; }
-  void run(Keys& keys, Answer& answer) const {
+  void run(Keys& keys, Answer& answer, bool omits_scores = false) const {
     const SortedSet& set = keys.open<SortedSet>(0);
     scan.answer_with(answer, [&](uint32_t place, const auto& take) {
-      return set.visit_from(place, [&](Scored each) { take(each.member, each.score); });
+      return set.visit_from(
+          place, [&](Scored each) { take(each.member, omits_scores ? std::nullopt : std::optional(each.score)); });
     });
   }
+};
+
+// ZSCAN with NOSCORES.
+struct SortedScanOfMembers {
+  SortedScan plain;
+  bool omits_scores = false;
+  static void fields(auto& self, auto& io) { io(self.plain, self.omits_scores); }
+  static SortedScanOfMembers parse(Args& args) {
+    args.key();
+    SortedScanOfMembers command;
+    command.plain.scan = Scan::parse_words(args, &command.omits_scores);
+    return command;
+  }
+  void run(Keys& keys, Answer& answer) const { plain.run(keys, answer, omits_scores); }
 };
 
 template <By by, Direction direction>
@@ -454,6 +469,9 @@ Rows sorted_set_rows() {
                         "key [count [WITHSCORES]]"),
       row<SortedScan>(v2, 97, "zscan", -3, kOneKey, kReads, kAll, "Returns the members and their scores in pages.",
                       "key cursor [MATCH pattern] [COUNT count]"),
+      row<SortedScanOfMembers>(kVersion3, 230, "zscan", -3, kOneKey, kReads, kAll,
+                               "Returns the members and their scores in pages.",
+                               "key cursor [MATCH pattern] [COUNT count] [NOSCORES]"),
   };
 }
 

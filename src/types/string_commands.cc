@@ -1,4 +1,6 @@
 // The commands on strings that came after cluster version 1. The older ones are in commands/string_commands.cc.
+#include <absl/strings/ascii.h>
+
 #include "types/byte_string.h"
 #include "types/expiry_words.h"
 #include "types/row.h"
@@ -130,6 +132,82 @@ struct StringDigest : NoFields {
   }
 };
 
+// A BITOP that selects bits by the sources that have them. Any other is an api::CombineBits.
+struct BitsSelect {
+  // DIFF, DIFF1, ANDOR and ONE.
+  enum class Which : uint8_t { kOnlyInFirst = 1, kOnlyInOthers = 2, kInFirstAndOthers = 3, kInOne = 4 };
+  friend constexpr Which last_of(Which) { return Which::kInOne; }
+
+  Which which = Which::kOnlyInFirst;
+  static void fields(auto& self, auto& io) { io(self.which); }
+  static BitsSelect parse(Args& args) {
+    using enum Which;
+    const std::string name = absl::AsciiStrToUpper(std::string(args.peek()));
+    const BitsSelect select{args.option("diff")           ? kOnlyInFirst
+                            : args.option("diff1")        ? kOnlyInOthers
+                            : args.either("andor", "one") ? kInFirstAndOthers
+                                                          : kInOne};
+    if (select.which != kInOne && args.left() < 3)
+      args.fail(fmt::format("BITOP {} must be called with at least two source keys.", name));
+    args.keys(args.left());
+    return select;
+  }
+
+  // Returns the size of the longest source, and 0 after an error.
+  static uint64_t check_sources(Keys& keys) {
+    uint64_t longest = 0;
+    for (size_t i = 1; i < keys.size(); ++i) longest = std::max(longest, keys.open<String>(i).size());
+    if (longest > api::kCombinedBytesMax) {
+      keys.check(
+          {ErrorCode::kTooLarge, fmt::format("BITOP takes strings of at most {} MiB", api::kCombinedBytesMax / 1_MiB)});
+    }
+    if (longest * (keys.size() - 1) > api::kCombinedSourcesBytesMax) {
+      keys.check({ErrorCode::kTooLarge, fmt::format("BITOP combines at most {} MiB; name fewer keys",
+                                                    api::kCombinedSourcesBytesMax / 1_MiB)});
+    }
+    return keys.ok() ? longest : 0;
+  }
+  // Returns a piece of the result.
+  std::string select(Keys& keys, std::span<const String* const> sources, uint64_t offset, size_t bytes) const {
+    std::string result = sources.front()->read(offset, bytes);
+    result.resize(bytes);
+    std::string others(bytes, '\0');                                 // the bits that any other source has
+    std::string repeated(which == Which::kInOne ? bytes : 0, '\0');  // the bits that several others have
+    for (const String* const source : sources.subspan(1)) {
+      const std::string piece = source->read(offset, bytes);
+      for (size_t i = 0; i < std::min(piece.size(), repeated.size()); ++i)
+        repeated[i] = static_cast<char>(repeated[i] | (others[i] & piece[i]));
+      for (size_t i = 0; i < piece.size(); ++i) others[i] |= piece[i];
+      keys.count(piece.size() / WorkMeter::kStepBytes + 1);
+    }
+    const auto keep = [&](auto bits_at) {
+      for (size_t i = 0; i < bytes; ++i) result[i] = static_cast<char>(bits_at(i));
+    };
+    if (which == Which::kOnlyInFirst) keep([&](size_t i) { return result[i] & ~others[i]; });
+    if (which == Which::kOnlyInOthers) keep([&](size_t i) { return ~result[i] & others[i]; });
+    if (which == Which::kInFirstAndOthers) keep([&](size_t i) { return result[i] & others[i]; });
+    if (which == Which::kInOne) keep([&](size_t i) { return (result[i] ^ others[i]) & ~repeated[i]; });
+    keys.count(bytes / WorkMeter::kStepBytes);
+    return result;
+  }
+  void run(Keys& keys, Answer& answer) const {
+    constexpr uint64_t kPieceBytes = 64_KiB;
+    const uint64_t size = check_sources(keys);
+    answer.integer(size);
+    if (size == 0) return keys.erase(0);
+    std::vector<const String*> sources;
+    for (size_t i = 1; i < keys.size(); ++i) sources.push_back(&keys.open<String>(i));
+    String& destination = keys.create<String>(0);
+    std::string packed;
+    for (uint64_t offset = 0; offset < size && keys.ok(); offset += kPieceBytes) {
+      const std::string piece = select(keys, sources, offset, std::min(kPieceBytes, size - offset));
+      size > api::kValueBytesMax ? destination.write(offset, piece) : void(packed += piece);
+    }
+    if (size <= api::kValueBytesMax) destination.assign(std::move(packed));
+    keys.save(destination, "set");
+  }
+};
+
 }  // namespace
 
 Rows string_rows() {
@@ -144,6 +222,7 @@ Rows string_rows() {
                                                         "Deletes a key if it has this value.", "key value"),
       row<StringDigest, parse_keys<StringDigest>>(v2, 144, "digest", 2, kOneKey, kReads, kAll,
                                                   "Returns the XXH3 hash of a value.", "key"),
+      row<BitsSelect>(kVersion3, 231, "bitop", -4, kCountedKeys, kGrows, kAll, "Selects bits of values."),
   };
 }
 
