@@ -526,15 +526,16 @@ TEST_F(TypesTest, a_command_that_fails_halfway_changes_nothing) {
 }
 
 TEST_F(TypesTest, each_row_has_a_sample_that_runs_and_refuses_another_type) {
-  std::set<std::string_view> seen;
+  ASSERT_TRUE(group.did(SetVersion{kVersion3}));
+  std::set<uint16_t> seen;
   group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
   group.set("text", "v");
   call({"sadd", "members", "m"});
   for (const std::string_view sample : types::testing::kSampleCalls) {
     const Line line = split_words(sample);
-    const types::Row& row = types::testing::row_of(line);
     const types::Parsed parsed = parse_line(line);
-    seen.insert(row.name);
+    const types::Row& row = *types::find_row(parsed.number);
+    seen.insert(row.number);
     if (row.keys.first > 0) {
       EXPECT_EQ(parsed.keys.front(), line.at(static_cast<size_t>(row.keys.first))) << sample;
     }
@@ -554,10 +555,12 @@ TEST_F(TypesTest, each_row_has_a_sample_that_runs_and_refuses_another_type) {
   }
   EXPECT_EQ(seen.size(), types::table().size());
   EXPECT_EQ(group.get("text"), "v");
+  keeps_parts = true;  // the settings of XCFGSET
 }
 
 // A client of the wire protocol may send any bytes. run() expects that no replica stops.
 TEST_F(TypesTest, forged_arguments_stop_no_replica) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion3}));
   for (int round = 0; round < 25; ++round) {
     for (const std::string_view sample : types::testing::kSampleCalls) {
       const Line line = split_words(sample);

@@ -111,15 +111,15 @@ class WorkTest : public ::testing::TestWithParam<Shape> {
 INSTANTIATE_TEST_SUITE_P(Shapes, WorkTest, ::testing::Values(Shape::kDense, Shape::kWithDeadlines, Shape::kSparse));
 
 TEST_P(WorkTest, each_row_grows_no_faster_than_it_declares) {
-  std::set<std::string_view> rows;
+  std::set<uint16_t> rows;
   for (const std::string_view call : types::testing::kSampleCalls) {
     const Line line = split_words(call);
-    const types::Row& row = types::testing::row_of(line);
     const types::Parsed parsed = parse_line(line);
+    const types::Row& row = *types::find_row(parsed.number);
     const bool takes_many = row.work == types::kSome && row.elements(parsed.arguments) >= kFew;
     const bool trims = call.starts_with("xadd x maxlen");  // entries that earlier calls have paid for
     expect_growth(call, parsed.operation(), row.work == types::kAll || takes_many || trims);
-    rows.insert(row.name);
+    rows.insert(row.number);
   }
   EXPECT_EQ(rows.size(), types::table().size());
 }

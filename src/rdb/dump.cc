@@ -5,12 +5,36 @@
 #include "api/limits.h"
 #include "rdb/value_reader.h"
 #include "rdb/value_writer.h"
+#include "types/stream_contents.h"
 
 namespace flux::rdb {
 namespace {
 
 // Deleted entries of a stream add no contents, so the limit on contents alone does not bound the work.
 constexpr uint64_t kDumpExpansionMax = api::kLargeRequestBytesMax;
+
+constexpr std::string_view kOwnRecordsMark = "FLUX";
+
+// Returns the end of the contents of a stream, from the first record on that needs cluster version 3.
+std::string_view own_records_of(std::string_view contents) {
+  for (Decoder in(contents); in.remaining() > 0;) {
+    const size_t left = in.remaining();
+    const Result<types::StreamRecord> record = read_fields<types::StreamRecord>(in.bytes(), "a record of a stream");
+    if (record.ok() && types::needs_version_3(*record)) return contents.substr(contents.size() - left);
+  }
+  return {};
+}
+
+// Takes the rest of a body into the contents of its stream. Returns false if it is no list of such records.
+bool take_own_records(Input& in, std::string& contents) {
+  if (in.raw(kOwnRecordsMark.size()) != kOwnRecordsMark || in.remaining() == 0) return false;
+  const std::string_view records = in.raw(in.remaining());
+  for (Decoder each(records); each.remaining() > 0;) {
+    const Result<types::StreamRecord> record = read_fields<types::StreamRecord>(each.bytes(), "a record of a stream");
+    if (!record.ok() || !types::needs_version_3(*record)) return false;
+  }
+  return contents.append(records).size() <= api::kWholeStringBytesMax;
+}
 
 bool repeats_member(const DumpedValue& value) {
   const bool has_scores = value.type == api::ValueType::kSortedSet;
@@ -29,6 +53,8 @@ Result<std::string> write_dump(api::ValueType type, std::string_view contents) {
   std::string payload;
   const auto one_piece = [&](PieceVisitor visit) { return visit({.type = type, .contents = contents}), Status(); };
   FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, {type, one_piece}, Dialect::kRedis));
+  const std::string_view own = type == api::ValueType::kStream ? own_records_of(contents) : std::string_view();
+  if (!own.empty()) payload.append(kOwnRecordsMark).append(own);
   append_dump_footer(payload, payload.front() == kHashWithDeadlines ? kVersionOfRedis74 : kVersionOfRedis70);
   return payload;
 }
@@ -72,6 +98,8 @@ std::optional<DumpedValue> read_dump_body(std::string_view body) {
   Input in(body, kDumpExpansionMax);
   const uint8_t type = in.u8();
   const Loss loss = read_value(in, type, family_of_body(body), pieces);
+  const bool has_more = value && value->type == api::ValueType::kStream && in.remaining() > 0;
+  if (has_more && !take_own_records(in, value->contents)) return std::nullopt;
   if (!in.done() || !loss.what.empty() || !value || repeats_member(*value)) return std::nullopt;
   return value;
 }

@@ -65,14 +65,28 @@ TEST(DumpFormat, collections_come_back_as_they_were) {
       types::StreamConsumer{"g", "c", WallMillis(7)},
       types::StreamPending{"g", {1, 9}, "c", WallMillis(6), 2},
   });
+  const std::string of_version_3 =
+      contents_of_records({types::StreamActivity{"g", "c", WallMillis(6)}, types::StreamProducing(),
+                           types::StreamProduced{"p", "n", {2, 0}}});
   const DumpedValue values[] = {
       {api::ValueType::kList, "\1k\1k"},
       {api::ValueType::kSet, "\1k\1m"},
       {api::ValueType::kSortedSet, "\1k\4-inf\1m\0030.5"},
       {api::ValueType::kStream, stream},
+      {api::ValueType::kStream, stream + of_version_3},
       {api::ValueType::kStream, contents_of_records({types::StreamCounters()})},
   };
   for (const DumpedValue& value : values) EXPECT_EQ(dumped_and_read(value), value);
+}
+
+TEST(DumpFormat, only_records_of_version_3_may_follow_a_stream) {
+  const std::string payload =
+      write_dump(api::ValueType::kStream, contents_of_records({types::StreamCounters()})).value();
+  const std::string body(body_of_dump(payload).value()), own = contents_of_records({types::StreamProducing()});
+  EXPECT_TRUE(read_dump_body(body + "FLUX" + own));
+  for (const std::string& rest :
+       {own, std::string("FLUX"), "FLUX" + own + '\7', "FLUX" + contents_of_records({types::StreamCounters()})})
+    EXPECT_FALSE(read_dump_body(body + rest));
 }
 
 TEST(DumpFormat, the_ids_of_a_stream_must_ascend_to_its_last_id) {

@@ -69,6 +69,10 @@ class StreamWriter {
     group.consumers[std::string(pending.consumer)].pending.push_back(pending.id);
     return {};
   }
+  // The layout of Redis 7.0 has no place for these.
+  Status operator()(const types::StreamActivity&) { return {}; }
+  Status operator()(const types::StreamProducing&) { return {}; }
+  Status operator()(const types::StreamProduced&) { return {}; }
 
   Status finish() {
     FLUX_RETURN_IF_ERROR(write_node());

@@ -58,6 +58,9 @@ class Digest {
                    [&](const types::StreamCounters& each) { add(1, each.last_id.key()); },
                    [&](const types::StreamGroup& each) { add(2, each.name, each.last_delivered.key()); },
                    [&](const types::StreamConsumer&) {},
+                   [&](const types::StreamActivity&) {},
+                   [&](const types::StreamProducing&) {},
+                   [&](const types::StreamProduced&) {},
                    [&](const types::StreamPending& each) {
                      if (std::ranges::binary_search(entries_, each.id))
                        add(3, each.group, each.id.key() + std::string(each.consumer));

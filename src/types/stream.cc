@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "types/stream_producers.h"
+
 namespace flux::types {
 namespace {
 
@@ -23,6 +25,8 @@ Stream::Stream(Context& context, std::string_view encoded_key, const Record* rec
     : Collection(context, encoded_key, record), exists_(record != nullptr) {
   if (exists_) state_ = context.take(read_fields<State>(stored_state(), "the state of a stream"));
 }
+
+StreamProducers Stream::producers() const { return StreamProducers(pages); }
 
 Span Stream::span_of(StreamId first, StreamId last) const {
   return Span::between(first == StreamId() ? 0 : entries_.rank(first.key()),
@@ -96,6 +100,12 @@ void Stream::trim(uint64_t count) {
   entries_.erase({0, count});
 }
 
+void Stream::trim_entry(StreamId id) {
+  const StreamId last_deleted = counters().last_deleted;
+  erase(id);
+  counters().last_deleted = last_deleted;
+}
+
 bool Stream::has_hole_from(StreamId id) const {
   const StreamId hole = counters().last_deleted;
   return size() > 0 && hole != StreamId() && id <= hole && id_at(0) <= hole;
@@ -111,12 +121,16 @@ std::optional<uint64_t> Stream::added_through(StreamId id) const {
 }
 
 void Stream::deliver(StreamGroup& group, StreamId id) const {
-  const bool counts_on = group.entries_read && !has_hole_from(id);
+  // The count must not go on across entries that were trimmed or deleted before the group came to them.
+  const bool has_skipped =
+      follows_version_3() ? group.last_delivered < id_at(0) || has_hole_from(group.last_delivered) : has_hole_from(id);
+  const bool counts_on = group.entries_read && !has_skipped;
   if (counts_on || counters().added > 0) group.entries_read = counts_on ? *group.entries_read + 1 : added_through(id);
   group.last_delivered = id;
 }
 
 std::optional<int64_t> Stream::lag_of(const StreamGroup& group) const {
+  if (size() == 0 && follows_version_3()) return 0;
   // What was trimmed before the group came to it is no lag.
   const bool is_counted =
       group.entries_read && !has_hole_from(group.last_delivered) && size() > 0 && group.last_delivered >= id_at(0);
@@ -125,10 +139,31 @@ std::optional<int64_t> Stream::lag_of(const StreamGroup& group) const {
   return read ? std::optional(static_cast<int64_t>(counters().added - *read)) : std::nullopt;
 }
 
+bool Stream::has_idle_entry(std::string_view group, uint64_t idle_min) const {
+  constexpr uint64_t kLooksMax = 256;  // each change of a stream with waiters comes here
+  const WallMillis now = context().now;
+  bool is_found = false;
+  groups_.visit_pending(groups_.pending_of({group}).limit(Direction::kForward, 0, kLooksMax), false,
+                        [&](const StreamPending& each) {
+                          is_found = each.delivered <= now && now.value() - each.delivered.value() >= idle_min &&
+                                     span_of(each.id, each.id).count > 0;
+                          return !is_found;
+                        });
+  return is_found;
+}
+
 Supply Stream::supply(const Wanted& wanted) const {
   if (wanted.group) {
     const std::optional<StreamGroup> group = groups_.find(*wanted.group);
-    return {.waiters = group ? span_after(group->last_delivered).count : Supply::kForAll};  // all get the error
+    if (!group) return {.waiters = Supply::kForAll};  // all get the error
+    const uint64_t unread = span_after(group->last_delivered).count;
+    if (!wanted.after) return {.waiters = unread};
+    const Result<ClaimWanted> claim = read_fields<ClaimWanted>(*wanted.after, "a wait");
+    if (!claim.ok()) return {.waiters = unread};
+    // The door waits with `last_id` in the place of `after`.
+    if (!claim->has_tried)
+      return {.waiters = Supply::kForAll, .last_id = write_fields(ClaimWanted{claim->idle_min, true})};
+    return {.waiters = unread + (has_idle_entry(group->name, claim->idle_min) ? 1 : 0)};
   }
   if (!wanted.after) return {.last_id = counters().last_id.key()};
   return {.waiters = span_after(StreamId::of_key(*wanted.after)).count > 0 ? Supply::kForAll : 0};
@@ -156,6 +191,17 @@ std::string Stream::export_piece(std::string_view cursor, size_t bytes, std::str
     if (at.section == 2) groups_.visit_groups(rest, append);
     if (at.section == 3) groups_.visit_consumers(rest, append);
     if (at.section == 4) groups_.visit_pending(rest, false, append);
+    if (at.section == 5) {
+      groups_.visit_consumers(rest, [&](const StreamConsumer& each) {
+        const std::optional<StreamGroups::Times> times = groups_.times_of(each.group, each.name);
+        if (times && times->active != each.seen) return append(StreamActivity{each.group, each.name, times->active});
+        return ++at.position, true;
+      });
+    }
+    if (at.section == 6) {
+      if (const std::optional<StreamProducing> producing = producers().state()) append(*producing);
+    }
+    if (at.section == 7) producers().visit(rest, append);
     if (is_full) return write_fields(at);
   }
   return {};
@@ -164,7 +210,8 @@ std::string Stream::export_piece(std::string_view cursor, size_t bytes, std::str
 void Stream::import_piece(std::string_view contents) {
   for (const std::string_view text : read_piece(contents, 1)) {
     const Result<StreamRecord> record = read_fields<StreamRecord>(text, "a record of a stream");
-    if (record.ok() && std::visit([this](const auto& each) { return import(each); }, *record)) continue;
+    const bool is_known = record.ok() && (follows_version_3() || !needs_version_3(*record));
+    if (is_known && std::visit([this](const auto& each) { return import(each); }, *record)) continue;
     return context().fail(invalid_argument("the contents of a stream are malformed"));
   }
 }
@@ -186,6 +233,21 @@ bool Stream::import(const StreamPending& pending) {
   const bool is_valid =
       groups_.has_consumer(pending.group, pending.consumer) && !groups_.find_pending(pending.group, pending.id);
   return is_valid && (groups_.put(pending), true);
+}
+
+bool Stream::import(const StreamActivity& activity) {
+  const std::optional<StreamGroups::Times> times = groups_.times_of(activity.group, activity.consumer);
+  return times && (groups_.put({activity.group, activity.consumer, times->seen}, activity.active), true);
+}
+
+bool Stream::import(const StreamProducing& producing) {
+  return producing.is_valid() && (producers().put(producing), true);
+}
+
+bool Stream::import(const StreamProduced& produced) {
+  StreamProducers all = producers();
+  const bool is_valid = all.state() && !produced.producer.empty() && !all.find(produced.producer, produced.name);
+  return is_valid && (all.put(produced), true);
 }
 
 std::optional<Record> Stream::finish() {

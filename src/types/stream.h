@@ -1,4 +1,5 @@
-// A stream: a tree of entries by id, and consumer groups. It may be empty. stream_contents.h has its contents.
+// A stream: a tree of entries by id, consumer groups, and producers. It may be empty. stream_contents.h has its
+// contents.
 //
 //   element  the id's key | 0 | names and values in turn;  or the id's key | a shape, from 1 | the values
 //   state    StreamCounters | shapes: the first few lists of names that entries have had
@@ -12,6 +13,15 @@
 
 namespace flux::types {
 
+class StreamProducers;
+
+// The Wanted::after of a reader in a group that also claims idle entries.
+struct ClaimWanted {
+  uint64_t idle_min = 0;
+  bool has_tried = false;  // the log's clock may be behind, so only a try can tell that nothing is idle
+  static void fields(auto& self, auto& io) { io(self.idle_min, self.has_tried); }
+};
+
 class Stream final : public Collection {
  public:
   static constexpr api::ValueType kType = api::ValueType::kStream;
@@ -24,6 +34,8 @@ class Stream final : public Collection {
   const StreamCounters& counters() const { return state_.counters; }
   StreamGroups& groups() { return groups_; }
   const StreamGroups& groups() const { return groups_; }
+  // Valid as long as the stream.
+  StreamProducers producers() const;
 
   // Both ids are included.
   Span span_of(StreamId first, StreamId last) const;
@@ -40,6 +52,8 @@ class Stream final : public Collection {
   bool erase(StreamId id);
   // Erases the oldest entries. REQUIRES: there are so many.
   void trim(uint64_t count);
+  // Trims an entry that older ones outlive. Unlike erase(), it leaves the counters as they are.
+  void trim_entry(StreamId id);
 
   // Notes that a group has got its next entry.
   void deliver(StreamGroup& group, StreamId id) const;
@@ -64,12 +78,18 @@ class Stream final : public Collection {
   bool has_hole_from(StreamId id) const;
   // The number of entries ever added up to an id, if the counters tell.
   std::optional<uint64_t> added_through(StreamId id) const;
+  bool follows_version_3() const { return context().store.cluster_version() >= kVersion3; }
+  // Whether one of the oldest pending entries of a group is so idle.
+  bool has_idle_entry(std::string_view group, uint64_t idle_min) const;
   // These return whether the record is valid.
   bool import(const StreamEntry& entry);
   bool import(const StreamCounters& given);
   bool import(const StreamGroup& group);
   bool import(const StreamConsumer& consumer);
   bool import(const StreamPending& pending);
+  bool import(const StreamActivity& activity);
+  bool import(const StreamProducing& producing);
+  bool import(const StreamProduced& produced);
 
   const bool exists_;
   State state_;

@@ -1,6 +1,8 @@
-// The commands that add, delete and read the entries of streams.
+// The commands that add and delete the entries of streams, and return ranges of them.
 #include "api/feed.h"
+#include "types/stream_producers.h"
 #include "types/stream_words.h"
+#include "types/xxh3.h"
 
 namespace flux::types {
 namespace {
@@ -9,11 +11,12 @@ struct Trim {
   std::optional<uint64_t> length;
   std::optional<StreamId> first_id;
   bool is_rough = false;
-  uint64_t most = 0;  // entries that a rough trim removes; 0: no limit
+  uint64_t most = 0;             // entries that a rough trim removes; 0: no limit
+  std::optional<Needed> needed;  // only the rows of cluster version 3 store it
   static void fields(auto& self, auto& io) { io(self.length, self.first_id, self.is_rough, self.most); }
 
-  // Takes options until another word comes. `creates`: null unless NOMKSTREAM is one.
-  static Trim parse(Args& args, bool* creates) {
+  // Takes options until another word comes. `take_option` takes one of XADD; XTRIM has none.
+  static Trim parse(Args& args, bool takes_needed, std::optional<absl::FunctionRef<bool()>> take_option = {}) {
     constexpr uint64_t kRoughMost = 10'000;
     Trim trim;
     std::optional<uint64_t> limit;
@@ -26,16 +29,16 @@ struct Trim {
         by_length ? void(trim.length = parse_size(args, "MAXLEN")) : void(trim.first_id = parse_id(args, args.word()));
       } else if (args.option("limit", 1)) {
         limit = parse_size(args, "LIMIT");
-      } else if (creates != nullptr && args.option("nomkstream")) {
-        *creates = false;
-      } else {
+      } else if (takes_needed && !trim.needed && (trim.needed = parse_needed(args))) {
+        continue;
+      } else if (!take_option || !(*take_option)()) {
         break;
       }
     }
-    if (creates == nullptr && !args.done()) args.fail();
+    if (!take_option && !args.done()) args.fail();
     const bool has_bound = trim.length || trim.first_id;
     if (limit > 0 && !has_bound) args.fail("syntax error, LIMIT cannot be used without specifying a trimming strategy");
-    if (creates == nullptr && !has_bound) args.fail("syntax error, XTRIM must be called with a trimming strategy");
+    if (!take_option && !has_bound) args.fail("syntax error, XTRIM must be called with a trimming strategy");
     if (limit && !trim.is_rough) args.fail("syntax error, LIMIT cannot be used without the special ~ option");
     if (trim.is_rough) trim.most = limit.value_or(kRoughMost);
     return trim;
@@ -54,9 +57,89 @@ struct Trim {
     if (is_rough && most != 0) count = std::min(count, most);
     if (is_rough && count < stream.size()) count -= count % kRoughStep;
     if (count == 0) return 0;
-    stream.trim(count);
-    keys.save(stream, "xtrim");
+    if (needed == Needed::kErasePending) erase_pending(keys, stream, stream.id_at(count - 1));
+    const bool spares = needed == Needed::kKeepEntry && stream.groups().size() > 0;
+    spares ? void(count = trim_acknowledged(keys, stream, count)) : stream.trim(count);
+    if (count > 0) keys.save(stream, "xtrim");
     return count;
+  }
+  // Lets all groups forget the entries up to an id. Those that were deleted before stay pending.
+  static void erase_pending(Keys& keys, Stream& stream, StreamId last) {
+    StreamGroups& groups = stream.groups();
+    uint64_t looks = 0;
+    for (const auto& [group, last_delivered] : readers_of(groups)) {
+      const Span pending = groups.pending_of({group}, stream.id_at(0), last);
+      if (!keys.allows(looks += pending.count)) return;
+      std::vector<StreamId> ids;
+      groups.visit_pending(pending, false, [&](const StreamPending& each) { return ids.push_back(each.id), true; });
+      for (const StreamId id : ids) {
+        if (stream.span_of(id, id).count > 0) groups.erase_pending(group, id);
+      }
+    }
+  }
+  // Removes up to `count` entries that all groups have got and acknowledged. Returns their number.
+  uint64_t trim_acknowledged(Keys& keys, Stream& stream, uint64_t count) const {
+    const StreamGroups& groups = stream.groups();
+    const Readers readers = readers_of(groups);
+    uint64_t end = first_id ? count : stream.size();
+    uint64_t unneeded = count;  // no group has a pending entry among so many of the oldest
+    for (const auto& [group, last_delivered] : readers) {
+      end = std::min(end, stream.span_of({}, last_delivered).count);
+      groups.visit_pending(groups.pending_of({group}, stream.id_at(0)), false, [&](const StreamPending& oldest) {
+        unneeded = std::min(unneeded, stream.size() - stream.span_of(oldest.id, StreamId::max()).count);
+        return false;
+      });
+    }
+    unneeded = std::min(unneeded, end);
+    std::vector<StreamId> later;
+    const auto look = [&](StreamId id, std::span<const std::string_view>) {
+      const auto is_pending = [&](const auto& reader) { return groups.find_pending(reader.first, id).has_value(); };
+      if (std::ranges::none_of(readers, is_pending)) later.push_back(id);
+      return unneeded + later.size() < count && keys.allows(later.size());
+    };
+    if (unneeded < count) stream.visit(Span::between(unneeded, end), Direction::kForward, look);
+    stream.trim(unneeded);
+    for (const StreamId id : later) stream.trim_entry(id);
+    return unneeded + later.size();
+  }
+};
+
+// A program over several groups logs its effects and not its commands, so no leader checks the versions of their rows.
+bool may_store_producers(Keys& keys) {
+  const Status reached = check_version_reached(kVersion3, keys.cluster_version());
+  if (!reached.ok()) keys.fail(reached.message());
+  return keys.ok();
+}
+
+// IDMP producer name | IDMPAUTO producer
+struct Production {
+  std::string_view producer;
+  std::optional<std::string_view> name;  // nothing: it follows from the pairs of the entry
+  static void fields(auto& self, auto& io) { io(self.producer, self.name); }
+  // Returns whether it has taken an option.
+  static bool parse_option(Args& args, std::optional<Production>& production) {
+    const bool has_name = args.option("idmp", 2);
+    if (!has_name && !args.option("idmpauto", 1)) return false;
+    if (production) args.fail("syntax error, IDMP/IDMPAUTO specified multiple times");
+    production = {.producer = args.word(), .name = has_name ? std::optional(args.word()) : std::nullopt};
+    if (production->producer.empty())
+      args.fail(fmt::format("syntax error, {} requires a non-empty producer ID", has_name ? "IDMP" : "IDMPAUTO"));
+    if (production->name == "") args.fail("syntax error, IDMP requires a non-empty idempotent ID");
+    return true;
+  }
+  // A digest of 16 bytes does not depend on the order of the pairs.
+  std::string name_for(Keys& keys, const Words& pairs) const {
+    if (name) return std::string(*name);
+    std::string digest;
+    for (const uint64_t seed : {0U, 1U}) {
+      uint64_t sum = 0;
+      for (size_t i = 0; i + 1 < pairs.size(); i += 2) {
+        sum += xxh3(pairs[i + 1], xxh3(pairs[i], seed));
+        keys.count(1 + (pairs[i].size() + pairs[i + 1].size()) / WorkMeter::kStepBytes);
+      }
+      Encoder(digest).u64(sum);
+    }
+    return digest;
   }
 };
 
@@ -66,16 +149,23 @@ struct StreamAdd {
   std::optional<uint64_t> millis, sequence;
   Words pairs;
   static void fields(auto& self, auto& io) { io(self.creates, self.trim, self.millis, self.sequence, self.pairs); }
-  static StreamAdd parse(Args& args) {
+  static StreamAdd parse(Args& args) { return parse_words(args, nullptr); }
+  // `production`: null unless the options of cluster version 3 are allowed.
+  static StreamAdd parse_words(Args& args, std::optional<Production>* production) {
     args.key();
     StreamAdd add;
-    add.trim = Trim::parse(args, &add.creates);
+    add.trim = Trim::parse(args, production != nullptr, [&] {
+      if (args.option("nomkstream")) return add.creates = false, true;
+      return production != nullptr && Production::parse_option(args, *production);
+    });
     if (args.done()) args.fail_arity();
     if (const std::string_view word = args.word(); word != "*") {
       const bool has_sequence = !word.ends_with("-*") || word.find('-') + 2 != word.size();
       const StreamId id = parse_id(args, has_sequence ? word : word.substr(0, word.size() - 2));
       add.millis = id.millis;
       if (has_sequence) add.sequence = id.sequence;
+      if (production != nullptr && *production)
+        args.fail("syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
     }
     if (args.done() || args.left() % 2 != 0) args.fail_arity();
     if (add.millis == 0 && add.sequence == 0) args.fail("The ID specified in XADD must be greater than 0-0");
@@ -100,11 +190,92 @@ struct StreamAdd {
   }
 };
 
+// XADD with KEEPREF, DELREF, ACKED, IDMP or IDMPAUTO.
+struct StreamAddWithPolicies {
+  StreamAdd add;
+  std::optional<Production> production;
+  static void fields(auto& self, auto& io) { io(self.add, self.add.trim.needed, self.production); }
+  static StreamAddWithPolicies parse(Args& args) {
+    StreamAddWithPolicies command;
+    command.add = StreamAdd::parse_words(args, &command.production);
+    return command;
+  }
+  uint64_t elements() const { return add.trim.needed > Needed::kKeepPending ? UINT64_MAX : 1; }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = keys.open<Stream>(0);
+    if (!production || (!stream.exists() && !add.creates)) return add.run(keys, answer);
+    if (production->producer.empty()) return keys.fail("a producer needs a name");
+    if (!may_store_producers(keys)) return;
+    StreamProducers producers = stream.producers();
+    StreamProducing state = producers.state().value_or(StreamProducing());
+    const std::string name = production->name_for(keys, add.pairs);
+    const std::optional<StreamId> earlier = producers.find(production->producer, name);
+    if (earlier && state.keeps(*earlier, keys.time_of_day())) {
+      ++state.repeated;
+      answer.string(earlier->text());
+      keys.save(stream, "xadd", api::kSilentEvent);
+    } else {
+      ++state.added;
+      add.run(keys, answer);
+      if (!keys.ok()) return;
+      producers.add({production->producer, name, stream.counters().last_id}, state, keys.time_of_day());
+    }
+    producers.put(state);
+  }
+};
+
+struct ProducersConfigure {
+  std::optional<uint64_t> seconds, names_max;
+  static void fields(auto& self, auto& io) { io(self.seconds, self.names_max); }
+  static ProducersConfigure parse(Args& args) {
+    args.key();
+    ProducersConfigure command;
+    const auto take = [&](std::optional<uint64_t>& setting, std::string_view name, uint64_t most,
+                          std::string_view unit) {
+      if (setting) args.fail(fmt::format("{} specified multiple times", name));
+      setting = static_cast<uint64_t>(args.integer());
+      if (*setting < 1 || *setting > most) args.fail(fmt::format("{} must be between 1 and {} {}", name, most, unit));
+    };
+    if (args.done()) args.fail("At least one parameter must be specified");
+    while (!args.done()) {
+      if (args.option("idmp-duration", 1)) {
+        take(command.seconds, "IDMP-DURATION", StreamProducing::kSecondsMax, "seconds");
+      } else if (args.option("idmp-maxsize", 1)) {
+        take(command.names_max, "IDMP-MAXSIZE", StreamProducing::kNamesMax, "entries");
+      } else {
+        args.fail();
+      }
+    }
+    return command;
+  }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = keys.open<Stream>(0);
+    if (!stream.exists()) return keys.fail("no such key");
+    if (!may_store_producers(keys)) return;
+    StreamProducers producers = stream.producers();
+    const StreamProducing old = producers.state().value_or(StreamProducing());
+    StreamProducing state = old;
+    state.seconds = seconds.value_or(old.seconds);
+    state.names_max = names_max.value_or(old.names_max);
+    if (!state.is_valid()) return keys.fail("a setting of the stream is out of range");
+    if (state.seconds != old.seconds || state.names_max != old.names_max) producers.clear();
+    producers.put(state);
+    keys.save(stream, "xcfgset", api::kSilentEvent);
+    answer.ok();
+  }
+};
+
 struct StreamTrim {
   Trim trim;
   static void fields(auto& self, auto& io) { io(self.trim); }
-  static StreamTrim parse(Args& args) { return args.key(), StreamTrim{Trim::parse(args, nullptr)}; }
+  static StreamTrim parse(Args& args) { return args.key(), StreamTrim{Trim::parse(args, false)}; }
   void run(Keys& keys, Answer& answer) const { answer.integer(trim.apply(keys, keys.open<Stream>(0))); }
+};
+
+// XTRIM with KEEPREF, DELREF or ACKED.
+struct StreamTrimWithPolicy : StreamTrim {
+  static void fields(auto& self, auto& io) { io(self.trim, self.trim.needed); }
+  static StreamTrimWithPolicy parse(Args& args) { return args.key(), StreamTrimWithPolicy{{Trim::parse(args, true)}}; }
 };
 
 struct StreamDelete {
@@ -144,6 +315,8 @@ struct StreamSetId {
   void run(Keys& keys, Answer& answer) const {
     Stream& stream = keys.open<Stream>(0);
     if (!stream.exists()) return keys.fail("no such key");
+    if (keys.cluster_version() >= kVersion3 && last_id < stream.counters().last_deleted)
+      return keys.fail("The ID specified in XSETID is smaller than current max_deleted_entry_id");
     if (stream.size() > 0 && last_id < stream.id_at(stream.size() - 1))
       return keys.fail("The ID specified in XSETID is smaller than the target stream top item");
     if (added && *added < stream.size())
@@ -183,167 +356,22 @@ struct StreamRange {
   }
 };
 
-// XREAD and XREADGROUP may return fewer entries than were asked for. They stop well before a reply is too large.
-template <bool in_group>
-struct StreamRead {
-  static constexpr size_t kEnoughBytes = 8_MiB;
-  static constexpr uint64_t kEnoughEntries = 100'000;
-
-  uint64_t count = 0;  // 0: all
-  std::string_view group, consumer;
-  bool needs_ack = true;
-  bool has_waited = false;
-  Several<std::optional<StreamId>> after;  // for each key; nothing: "$", or in a group ">"
-  static void fields(auto& self, auto& io) {
-    io(self.count, self.group, self.consumer, flags(self.needs_ack, self.has_waited), self.after);
-  }
-
-  static StreamRead parse(Args& args) {
-    StreamRead read;
-    std::optional<Millis> timeout;
-    bool has_group = false;
-    const auto only_in_group = [&](std::string_view option) {
-      if (!in_group)
-        args.fail(fmt::format("The {} option is only supported by XREADGROUP. You called XREAD instead.", option));
-    };
-    while (args.ok() && !args.option("streams", 1)) {
-      if (args.option("block", 1)) {
-        timeout = args.milliseconds();
-      } else if (args.option("count", 1)) {
-        read.count = parse_amount(args);
-      } else if (args.option("group", 2)) {
-        only_in_group("GROUP");
-        has_group = true, read.group = args.word(), read.consumer = args.word();
-      } else if (args.option("noack")) {
-        only_in_group("NOACK");
-        read.needs_ack = false;
-      } else {
-        args.fail();
-      }
-    }
-    if (args.left() % 2 != 0) {
-      args.fail("Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
-    }
-    if (in_group && !has_group) args.fail("Missing GROUP option for XREADGROUP");
-    args.keys(args.left() / 2);
-    while (!args.done()) read.after.push_back(parse_position(args));
-    const bool reads_history =
-        in_group && std::ranges::any_of(read.after, [](const auto& id) { return id.has_value(); });
-    if (timeout && !reads_history) args.blocking = read.blocking(*timeout);
-    return read;
-  }
-  static std::optional<StreamId> parse_position(Args& args) {
-    if (args.option(in_group ? ">" : "$")) return std::nullopt;
-    if (args.option(">"))
-      args.fail("The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.");
-    if (args.option("$")) {
-      args.fail(
-          "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by "
-          "specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result "
-          "set.");
-    }
-    return parse_id(args, args.word());
-  }
-  Blocking blocking(Millis timeout) const {
-    Blocking wait{.timeout = timeout, .wanted = {}, .count = elements()};
-    for (const std::optional<StreamId>& id : after) {
-      Wanted& wanted = wait.wanted.emplace_back(Wanted{.type = Stream::kType});
-      if (in_group) wanted.group = group;
-      if (id) wanted.after = id->key();
-    }
-    wait.arguments_for = [read = *this](std::span<const Wanted> some, bool waited) mutable {
-      read.has_waited = waited;
-      read.after.clear();
-      for (const Wanted& each : some)
-        read.after.push_back(each.after ? std::optional(StreamId::of_key(*each.after)) : std::nullopt);
-      return write_fields(read);
-    };
-    return wait;
-  }
-
-  uint64_t elements() const { return count == 0 ? kEnoughEntries : std::min(count, kEnoughEntries); }
-  void run(Keys& keys, Answer& answer) const {
-    if (after.size() != keys.size()) return keys.fail("each stream needs an id");
-    const size_t streams = answer.open(AnswerKind::kMapOrPairs);
-    uint64_t answered = 0;
-    for (size_t i = 0; i < keys.size() && keys.ok(); ++i) {
-      if (has_waited && keys.type(i) != Stream::kType) {
-        if (in_group) return keys.fail_with("UNBLOCKED the stream key no longer exists");
-        continue;
-      }
-      const size_t begin = answer.bytes();
-      answer.string(keys.name(i));
-      const size_t entries = answer.open(AnswerKind::kArray);
-      const uint64_t found =
-          in_group ? read_in_group(keys, i, answer) : read_alone(keys.open<Stream>(i), after[i], answer);
-      answer.close(entries, found);
-      found > 0 || (in_group && after[i]) ? void(++answered) : answer.cut(begin);
-    }
-    answered > 0 ? answer.close(streams, answered) : (answer.cut(0), answer.null_array());
-  }
-
-  // Answers with entries from the first of a span on, and passes their ids to `take`.
-  uint64_t answer_some(const Stream& stream, Span span, Answer& answer, absl::FunctionRef<void(StreamId)> take) const {
-    uint64_t found = 0;
-    stream.visit(span.limit(Direction::kForward, 0, elements()), Direction::kForward, [&](StreamId id, auto pairs) {
-      size_t bytes = answer.bytes();
-      for (const std::string_view each : pairs) bytes += each.size();
-      if (bytes > kEnoughBytes && (found > 0 || answer.bytes() > 32_KiB)) return false;
-      answer_entry(answer, id, pairs);
-      take(id);
-      return ++found, true;
-    });
-    return found;
-  }
-  uint64_t read_alone(const Stream& stream, std::optional<StreamId> id, Answer& answer) const {
-    return id ? answer_some(stream, stream.span_after(*id), answer, [](StreamId) {}) : 0;
-  }
-  uint64_t read_in_group(Keys& keys, size_t place, Answer& answer) const {
-    Stream& stream = keys.open<Stream>(place);
-    if (has_waited && !stream.groups().find(group))
-      keys.fail_with("NOGROUP the consumer group this client was blocked on no longer exists");
-    std::optional<StreamGroup> state = need_group(keys, place, group, " in XREADGROUP with GROUP option");
-    if (!state) return 0;
-    const Span unread = after[place] ? Span() : stream.span_after(state->last_delivered);
-    if (!after[place] && unread.count == 0) return 0;
-    see_consumer(keys, stream, group, consumer);
-    keys.save(stream, "xreadgroup", api::kSilentEvent);
-    if (after[place]) return read_history(keys, stream, *after[place], answer);
-    const uint64_t found = answer_some(stream, unread, answer, [&](StreamId id) {
-      stream.deliver(*state, id);
-      if (needs_ack) stream.groups().put(StreamPending{group, id, consumer, keys.time_of_day()});
-    });
-    stream.groups().put(*state);
-    return found;
-  }
-  uint64_t read_history(Keys& keys, Stream& stream, StreamId id, Answer& answer) const {
-    StreamGroups& groups = stream.groups();
-    const Span own = id.next() ? groups.pending_of({group, consumer}, *id.next()) : Span();
-    std::vector<StreamPending> delivered;
-    uint64_t found = 0;
-    groups.visit_pending(own.limit(Direction::kForward, 0, elements()), true, [&](const StreamPending& pending) {
-      const Span entry = stream.span_of(pending.id, pending.id);
-      if (entry.count == 0) answer.array(2), answer.string(pending.id.text()), answer.null_array();
-      const auto again = [&](StreamId) {
-        delivered.push_back({group, pending.id, consumer, keys.time_of_day(), pending.deliveries + 1});
-      };
-      if (entry.count > 0 && answer_some(stream, entry, answer, again) == 0) return false;
-      return ++found, true;
-    });
-    for (const StreamPending& pending : delivered) groups.put(pending);
-    return found;
-  }
-};
-
 }  // namespace
 
 Rows stream_rows() {
   constexpr ClusterVersion v2 = kVersion2;
-  return {
-      row<StreamAdd>(v2, 110, "xadd", -5, kOneKey, kGrows, kSmall, "Appends an entry to a stream.",
-                     "key [NOMKSTREAM] [(MAXLEN|MINID) [=|~] threshold [LIMIT count]] (*|id) (field value) ..."),
-      row<StreamTrim>(v2, 111, "xtrim", -4, kOneKey, kFrees, kAll, "Removes the oldest entries of a stream.",
-                      "key (MAXLEN|MINID) [=|~] threshold [LIMIT count]"),
+  Rows rows = {
+      row<StreamAdd>(v2, 110, "xadd", -5, kOneKey, kGrows, kSmall, "Appends an entry to a stream."),
+      row<StreamAddWithPolicies>(kVersion3, 238, "xadd", -5, kOneKey, kGrows, kSome, "Appends an entry to a stream.",
+                                 "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer name] "
+                                 "[(MAXLEN|MINID) [=|~] threshold [LIMIT count]] (*|id) (field value) ..."),
+      row<StreamTrim>(v2, 111, "xtrim", -4, kOneKey, kFrees, kAll, "Removes the oldest entries of a stream."),
+      row<StreamTrimWithPolicy>(kVersion3, 239, "xtrim", -4, kOneKey, kFrees, kAll,
+                                "Removes the oldest entries of a stream.",
+                                "key (MAXLEN|MINID) [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]"),
+      row<ProducersConfigure>(kVersion3, 242, "xcfgset", -2, kOneKey, kFrees, kAll,
+                              "Sets how long a stream remembers the entries of IDMP, and how many.",
+                              "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"),
       row<StreamDelete>(v2, 112, "xdel", -3, kOneKey, kFrees, kSmall, "Deletes entries of a stream.", "key id ..."),
       row<StreamSetId>(v2, 113, "xsetid", -3, kOneKey, kGrows, kSmall, "Sets the last id of a stream.",
                        "key id [ENTRIESADDED count] [MAXDELETEDID id]"),
@@ -354,13 +382,9 @@ Rows stream_rows() {
       row<StreamRange<Direction::kBackward>>(v2, 116, "xrevrange", -4, kOneKey, kReads, kSome,
                                              "Returns the entries between two ids, in reverse.",
                                              "key end start [COUNT count]"),
-      row<StreamRead<false>>(v2, 117, "xread", -4, kCountedKeys, kReads, kSome,
-                             "Returns the entries after an id, or waits for them.",
-                             "[COUNT count] [BLOCK milliseconds] STREAMS key ... id ..."),
-      row<StreamRead<true>>(v2, 118, "xreadgroup", -7, kCountedKeys, kFrees, kSome,
-                            "Delivers entries to a consumer of a group, or waits for them.",
-                            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key ... id ..."),
   };
+  append_stream_read_rows(rows);
+  return rows;
 }
 
 }  // namespace flux::types

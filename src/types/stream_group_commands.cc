@@ -78,7 +78,10 @@ struct ConsumerChange {
     Stream& stream = open_for_xgroup(keys);
     if (!need_group_of_key(keys, group) || stream.groups().has_consumer(group, name) == creates)
       return answer.integer(0);
-    if (creates) return see_consumer(keys, stream, group, name), answer.integer(1);
+    if (creates) {
+      (keys.cluster_version() >= kVersion3 ? see_inactive_consumer : see_consumer)(keys, stream, group, name);
+      return answer.integer(1);
+    }
     const uint64_t pending = stream.groups().pending_of({group, name}).count;
     if (!keys.allows(pending)) return;
     stream.groups().erase_consumer(group, name);
@@ -104,9 +107,6 @@ struct Acknowledge {
 // XDELEX, and with a group XACKDEL.
 template <bool acknowledges>
 struct DeleteEntries {
-  // The policy for an entry that groups still need: KEEPREF, DELREF or ACKED.
-  enum class Needed : uint8_t { kKeepPending = 1, kErasePending = 2, kKeepEntry = 3 };
-  friend constexpr Needed last_of(Needed) { return Needed::kKeepEntry; }
   static constexpr int kMissing = -1, kDeleted = 1, kStillNeeded = 2;
 
   std::string_view group;
@@ -122,12 +122,8 @@ struct DeleteEntries {
         if (count > args.left()) args.fail("The `numids` parameter must match the number of arguments");
         command.ids.clear();
         for (const std::string_view word : args.words(count)) command.ids.push_back(parse_id(args, word));
-      } else if (command.needed) {
+      } else if (command.needed || !(command.needed = parse_needed(args))) {
         args.fail();
-      } else {
-        command.needed = args.option("keepref")           ? Needed::kKeepPending
-                         : args.either("delref", "acked") ? Needed::kErasePending
-                                                          : Needed::kKeepEntry;
       }
     }
     if (command.ids.empty()) args.fail("IDS option is required");
@@ -137,12 +133,8 @@ struct DeleteEntries {
   void run(Keys& keys, Answer& answer) const {
     Stream& stream = keys.open<Stream>(0);
     StreamGroups& groups = stream.groups();
-    std::vector<std::pair<std::string, StreamId>> readers;  // the groups, with their last delivered ids
-    if (needed > Needed::kKeepPending && keys.allows(groups.size() * ids.size())) {
-      groups.visit_groups({0, groups.size()}, [&](const StreamGroup& each) {
-        return readers.emplace_back(each.name, each.last_delivered), true;
-      });
-    }
+    const bool asks_groups = needed > Needed::kKeepPending && keys.allows(groups.size() * ids.size());
+    const Readers readers = asks_groups ? readers_of(groups) : Readers();
     bool has_deleted = false, has_acknowledged = false;
     const auto take = [&](StreamId id) {
       if (acknowledges && !groups.erase_pending(group, id)) return kMissing;
@@ -173,6 +165,10 @@ struct Claimant {
     return {
         args.word(), args.word(),
         parse_amount(args, "Invalid min-idle-time argument for " + absl::AsciiStrToUpper(std::string(args.name())))};
+  }
+  // For a call that has claimed nothing.
+  void note_failure(Keys& keys, Stream& stream) const {
+    if (keys.cluster_version() >= kVersion3) see_inactive_consumer(keys, stream, group, consumer);
   }
   // `pending` has the time and the number of deliveries that the entry is to have.
   void take(Stream& stream, StreamPending pending, Span entry, Answer& answer) const {
@@ -241,6 +237,7 @@ struct Claim {
       by.take(stream, {by.group, id, {}, delivery_time(keys.time_of_day()), count}, entry, answer);
     }
     answer.close(opened, claimed);
+    if (claimed == 0) by.note_failure(keys, stream);
     if (has_changed || claimed > 0) keys.save(stream, "xclaim", api::kSilentEvent);
   }
 };
@@ -282,7 +279,7 @@ struct AutoClaim {
           StreamPending{by.group, each.id, {}, keys.time_of_day(), each.deliveries + (by.just_ids ? 0 : 1)}, entry);
       return true;
     });
-    if (!claimed.empty()) see_consumer(keys, stream, by.group, by.consumer);
+    claimed.empty() ? by.note_failure(keys, stream) : see_consumer(keys, stream, by.group, by.consumer);
     answer.array(3);
     answer.string(next.text());
     answer.array(claimed.size());

@@ -71,6 +71,22 @@ bool StreamGroups::put(const StreamConsumer& consumer) {
   return !put_values(consumers_, prefix_of({consumer.group, consumer.name}), consumer.seen);
 }
 
+bool StreamGroups::put(const StreamConsumer& consumer, std::optional<WallMillis> active) {
+  if (active == consumer.seen) return put(consumer);
+  return !put_values(consumers_, prefix_of({consumer.group, consumer.name}), consumer.seen, active);
+}
+
+std::optional<StreamGroups::Times> StreamGroups::times_of(std::string_view group, std::string_view name) const {
+  const std::string key = prefix_of({group, name});
+  const std::optional<std::string> element = consumers_.find(key);
+  if (!element) return std::nullopt;
+  Decoder decoder(std::string_view(*element).substr(key.size()));
+  const auto seen = decoder.id<WallMillis>();
+  Times times{.seen = seen, .active = seen};
+  if (decoder.remaining() > 0) times.active.reset(), read_values(decoder.raw(decoder.remaining()), times.active);
+  return times;
+}
+
 void StreamGroups::erase_consumer(std::string_view group, std::string_view name) {
   std::vector<StreamId> ids;
   visit_pending(pending_of({group, name}), true,

@@ -1,7 +1,7 @@
 // The consumer groups of one stream, in four sorted trees whose roots are parts.
 //
 //   groups     group | the last delivered id, the entries read
-//   consumers  group | consumer | the time when it was seen
+//   consumers  group | consumer | the time when it was seen, [the optional time of StreamActivity, if that differs]
 //   pending    group | id | the consumer, the time and the number of deliveries
 //   owned      group | consumer | id
 //
@@ -30,8 +30,16 @@ class StreamGroups {
   void erase(std::string_view name);
 
   bool has_consumer(std::string_view group, std::string_view name) const;
-  // Returns whether the consumer is new.
+  // Returns whether the consumer is new. It counts as active when it was seen.
   bool put(const StreamConsumer& consumer);
+  // The same with the time of StreamActivity. REQUIRES: cluster version 3, if the two times differ.
+  bool put(const StreamConsumer& consumer, std::optional<WallMillis> active);
+  struct Times {
+    WallMillis seen;
+    std::optional<WallMillis> active;
+  };
+  // Nothing if there is no such consumer.
+  std::optional<Times> times_of(std::string_view group, std::string_view name) const;
   void erase_consumer(std::string_view group, std::string_view name);
 
   // The consumer is valid until the next call of this function.

@@ -1,5 +1,6 @@
 // The commands that describe streams and their consumer groups. The log's clock stands still in an idle group, so they
 // carry the door's time.
+#include "types/stream_producers.h"
 #include "types/stream_words.h"
 
 namespace flux::types {
@@ -12,6 +13,11 @@ struct Facts {
   void number(std::string_view name, auto value) { value ? (*this)[name].integer(*value) : (*this)[name].null(); }
   Answer& answer;
 };
+
+// Nothing if the consumer has never got a pending entry.
+std::optional<WallMillis> active_time_of(const StreamGroups& groups, const StreamConsumer& consumer) {
+  return groups.times_of(consumer.group, consumer.name).value_or(StreamGroups::Times()).active;
+}
 
 struct PendingList {
   std::string_view group;
@@ -107,10 +113,15 @@ struct ConsumersInfo {
     const Span consumers = groups.consumers_of(group);
     answer.array(consumers.count);
     groups.visit_consumers(consumers, [&](const StreamConsumer& consumer) {
-      Facts facts(answer, 3);
+      const bool has_inactive = keys.cluster_version() >= kVersion3;
+      const WallMillis latest = std::max(now, keys.now());
+      Facts facts(answer, has_inactive ? 4 : 3);
       facts["name"].string(consumer.name);
       facts["pending"].integer(groups.pending_of({group, consumer.name}).count);
-      facts["idle"].integer(idle_time(consumer.seen, std::max(now, keys.now())));
+      facts["idle"].integer(idle_time(consumer.seen, latest));
+      if (!has_inactive) return true;
+      const std::optional<WallMillis> active = active_time_of(groups, consumer);
+      active ? facts["inactive"].integer(idle_time(*active, latest)) : facts["inactive"].integer(-1);
       return true;
     });
   }
@@ -132,7 +143,8 @@ struct StreamInfo {
   void run(Keys& keys, Answer& answer) const {
     const Stream& stream = open_for_xinfo(keys);
     const uint64_t nodes = (stream.size() + 99) / 100;  // that Redis would have
-    Facts facts(answer, is_full ? 9 : 10);
+    const std::optional<StreamProducing> producing = stream.producers().state();
+    Facts facts(answer, (is_full ? 9U : 10U) + (producing ? 6U : 0U));
     facts["length"].integer(stream.size());
     facts["radix-tree-keys"].integer(nodes);
     facts["radix-tree-nodes"].integer(nodes + 1);
@@ -140,13 +152,14 @@ struct StreamInfo {
     facts["max-deleted-entry-id"].string(stream.counters().last_deleted.text());
     facts["entries-added"].integer(stream.counters().added);
     facts["recorded-first-entry-id"].string(stream.id_at(0).text());
+    if (producing) describe_producers(stream.producers(), *producing, keys.time_of_day(), facts);
     if (is_full) {
       const Span entries = limited({0, stream.size()});
       facts["entries"].array(entries.count);
       answer_entries(answer, stream, entries);
       facts["groups"].array(stream.groups().size());
       return stream.groups().visit_groups(
-          {0, UINT64_MAX}, [&](const StreamGroup& each) { return describe(stream, each, answer), true; });
+          {0, UINT64_MAX}, [&](const StreamGroup& each) { return describe(keys, stream, each, answer), true; });
     }
     facts["groups"].integer(stream.groups().size());
     if (stream.size() == 0) return facts["first-entry"].null(), facts["last-entry"].null();
@@ -154,6 +167,22 @@ struct StreamInfo {
     answer_entries(facts["last-entry"], stream, {stream.size() - 1, 1});
   }
 
+  static void describe_producers(const StreamProducers& all, const StreamProducing& state, WallMillis now,
+                                 Facts& facts) {
+    uint64_t producers = 0, names = 0;
+    std::string last;
+    all.visit({0, UINT64_MAX}, [&](const StreamProduced& each) {
+      if (!state.keeps(each.id, now)) return true;
+      if (each.producer != last) ++producers, last = each.producer;
+      return ++names, true;
+    });
+    facts["idmp-duration"].integer(state.seconds);
+    facts["idmp-maxsize"].integer(state.names_max);
+    facts["pids-tracked"].integer(producers);
+    facts["iids-tracked"].integer(names);
+    facts["iids-added"].integer(state.added);
+    facts["iids-duplicates"].integer(state.repeated);
+  }
   Span limited(Span span) const { return span.limit(Direction::kForward, 0, count == 0 ? UINT64_MAX : count); }
   void describe_pending(const StreamGroups& groups, StreamGroups::Whose whose, Facts& facts) const {
     const Span all = groups.pending_of(whose);
@@ -167,7 +196,7 @@ struct StreamInfo {
       return answer.integer(each.delivered.value()), answer.integer(each.deliveries), true;
     });
   }
-  void describe(const Stream& stream, const StreamGroup& group, Answer& answer) const {
+  void describe(const Keys& keys, const Stream& stream, const StreamGroup& group, Answer& answer) const {
     const StreamGroups& groups = stream.groups();
     Facts facts(answer, 7);
     facts["name"].string(group.name);
@@ -178,9 +207,14 @@ struct StreamInfo {
     const Span consumers = groups.consumers_of(group.name);
     facts["consumers"].array(consumers.count);
     groups.visit_consumers(consumers, [&](const StreamConsumer& consumer) {
-      Facts own(answer, 4);
+      const bool has_active_time = keys.cluster_version() >= kVersion3;
+      Facts own(answer, has_active_time ? 5 : 4);
       own["name"].string(consumer.name);
       own["seen-time"].integer(consumer.seen.value());
+      if (has_active_time) {
+        const std::optional<WallMillis> active = active_time_of(groups, consumer);
+        active ? own["active-time"].integer(active->value()) : own["active-time"].integer(-1);
+      }
       return describe_pending(groups, {group.name, consumer.name}, own), true;
     });
   }

@@ -3,6 +3,7 @@
 
 #include <fmt/core.h>
 
+#include "api/feed.h"
 #include "types/row.h"
 #include "types/stream.h"
 
@@ -35,13 +36,35 @@ inline Several<StreamId> parse_ids(Args& args) {
   return ids;
 }
 
+// The policy for an entry that groups still need: KEEPREF, DELREF or ACKED.
+enum class Needed : uint8_t { kKeepPending = 1, kErasePending = 2, kKeepEntry = 3 };
+constexpr Needed last_of(Needed) { return Needed::kKeepEntry; }
+
+// Takes the next word if it names a policy.
+inline std::optional<Needed> parse_needed(Args& args) {
+  if (args.option("keepref")) return Needed::kKeepPending;
+  if (args.option("delref")) return Needed::kErasePending;
+  return args.option("acked") ? std::optional(Needed::kKeepEntry) : std::nullopt;
+}
+
+// The names of all groups, with their last delivered ids.
+using Readers = std::vector<std::pair<std::string, StreamId>>;
+inline Readers readers_of(const StreamGroups& groups) {
+  Readers readers;
+  groups.visit_groups({0, groups.size()}, [&](const StreamGroup& each) {
+    return readers.emplace_back(each.name, each.last_delivered), true;
+  });
+  return readers;
+}
+
 // A negative count is 0.
 inline uint64_t parse_amount(Args& args, std::string_view error = Args::kNotInteger) {
   return static_cast<uint64_t>(std::max<int64_t>(args.integer(error), 0));
 }
 
-inline void answer_entry(Answer& answer, StreamId id, std::span<const std::string_view> pairs) {
-  answer.array(2);
+// The caller adds `more` elements to the entry.
+inline void answer_entry(Answer& answer, StreamId id, std::span<const std::string_view> pairs, size_t more = 0) {
+  answer.array(2 + more);
   answer.string(id.text());
   answer.array(pairs.size());
   for (const std::string_view each : pairs) answer.string(each);
@@ -78,9 +101,21 @@ inline std::optional<StreamGroup> need_group_of_key(Keys& keys, std::string_view
   return group;
 }
 
-// Notes that a consumer was seen now, and saves the stream if the consumer is new.
+// Notes that a consumer was seen and active now, and saves the stream if the consumer is new.
 inline void see_consumer(Keys& keys, Stream& stream, std::string_view group, std::string_view name) {
   if (stream.groups().put(StreamConsumer{group, name, keys.time_of_day()})) keys.save(stream, "xgroup-createconsumer");
 }
+
+// Notes that a consumer was seen now, although it has got no pending entry. Saves the stream if that is a change.
+// REQUIRES: cluster version 3.
+inline void see_inactive_consumer(Keys& keys, Stream& stream, std::string_view group, std::string_view name) {
+  const std::optional<StreamGroups::Times> old = stream.groups().times_of(group, name);
+  if (old && old->seen == keys.time_of_day()) return;
+  stream.groups().put({group, name, keys.time_of_day()}, old ? old->active : std::nullopt);
+  old ? keys.save(stream, "xconsumer", api::kSilentEvent) : keys.save(stream, "xgroup-createconsumer");
+}
+
+// The rows of stream_read_commands.cc, for stream_rows().
+void append_stream_read_rows(Rows& rows);
 
 }  // namespace flux::types

@@ -195,7 +195,8 @@ def test_every_kind_of_write_wakes_a_waiter():
             assert client.reply() == [keys.split()[0], "job"]
             writer("DEL high low")
 
-        for write, error in (("XGROUP DESTROY stream g", "NOGROUP"), ("DEL stream", "UNBLOCKED")):
+        for write, error in (("XGROUP DESTROY stream g", "NOGROUP"), ("DEL stream", "NOGROUP"),
+                             ("SET stream v", "WRONGTYPE")):
             client = waiter(node, prepare(writer, "stream", WAITS[-1][0]))
             writer(write)
             assert error in client.reply(), write

@@ -4,23 +4,54 @@
 
 namespace flux::golden {
 
+namespace {
+
+using types::testing::Line;
+
+// The stored bytes of a stream with producers, and with consumers that have polled in vain.
+Samples samples_of_stream_of_version_3() {
+  kv::testing::ShardGroup group(1);
+  group.configure(1, {kv::testing::cut(kv::ShardCut::Kind::kOwn, 1), kv::testing::cut(kv::ShardCut::Kind::kOwn, 2)});
+  group.did(kv::SetVersion{kVersion3});
+  std::string calls;
+  for (const std::string_view call :
+       {"xgroup create x g 0 mkstream", "xreadgroup group g c streams x >", "xadd x idmp p i * f v",
+        "xadd x idmpauto q * f v g w", "xreadgroup group g d streams x >", "xreadgroup group g d streams x >"}) {
+    const Line line = types::testing::split_words(call);
+    const types::Parsed parsed = types::testing::parse_line(line);
+    if (line[0] == "xadd") calls += write_fields(parsed.operation());
+    group.run(parsed.operation());
+  }
+  const std::string_view key = "x";
+  Rng rng(1);
+  group.machine().read({.what = api::GetRequest{.keys = {&key, 1}, .query = {api::Aspect::kContents}}}, {}, rng,
+                       group.outcome);
+  return {{"stream/calls", calls},
+          {"stream/contents", std::string(group.outcome.items.at(0).value)},
+          {"stream/parts",
+           write_fields(engine::content_hash(*group.engine().snapshot(), engine::Family::kParts, {}, {}).value())}};
+}
+
+}  // namespace
+
 Samples samples_of_types(ClusterVersion version) {
-  using types::testing::Line;
   kv::testing::ShardGroup group(1);
   group.configure(1, {kv::testing::cut(kv::ShardCut::Kind::kOwn, 1), kv::testing::cut(kv::ShardCut::Kind::kOwn, 2)});
   const auto stored = [&](engine::Family family) {
     return write_fields(engine::content_hash(*group.engine().snapshot(), family, {}, {}).value());
   };
   Samples samples;
+  if (version >= kVersion3) group.did(kv::SetVersion{version});
   group.run(api::HashPut{.key = "h", .pairs = "\1f\1v"});
   for (const std::string_view sample : types::testing::kSampleCalls) {
     const Line line = types::testing::split_words(sample);
-    const types::Row& row = types::testing::row_of(line);
-    if (row.version > version) continue;
     const types::Parsed parsed = types::testing::parse_line(line);
+    const types::Row& row = *types::find_row(parsed.number);
+    if (row.version > version) continue;
     const std::string answer = group.run(parsed.operation()).value;
     if (row.version == version) samples["types/" + std::string(row.name)] = write_fields(parsed.operation()) + answer;
   }
+  if (version == kVersion3) samples.merge(samples_of_stream_of_version_3());
   if (version != kVersion2) return samples;
   samples["types/packed"] = stored(engine::Family::kData);
   const auto run = [&](const Line& line) { group.run(types::testing::parse_line(line).operation()); };

@@ -16,6 +16,7 @@ inline Line split_words(std::string_view text) {
   return line;
 }
 
+// Returns the oldest row of the command.
 inline const Row& row_of(const Line& line) {
   const Row* row = find_row(line.front());
   if (row == nullptr) row = find_row(line.at(0) + '|' + line.at(1));
@@ -58,6 +59,7 @@ inline constexpr std::string_view kSampleCalls[] = {
     "msetex 2 t v t2 w nx px 100000",
     "set t w ifeq v get keepttl",
     "digest t",
+    "bitop one t3 t t2 t",
     "delex t ifdne 0123456789abcdef",
     "delifeq t2 w",
     "pfadd p a b",
@@ -69,6 +71,8 @@ inline constexpr std::string_view kSampleCalls[] = {
     "geodist g a b km",
     "geosearch g frommember a bybox 400 400 km desc count 2 any withdist withhash withcoord",
     "geosearchstore g2 g fromlonlat 15 37 byradius 200 km storedist",
+    "geosearch g bypolygon 3 12 36 16 36 14 40 asc withdist",
+    "geosearchstore g2 g bypolygon 3 12 36 16 36 14 40 count 1",
     "georadius g 15 37 200 mi store g2",
     "georadius_ro g 15 37 200 ft",
     "georadiusbymember g a 200 km",
@@ -142,12 +146,17 @@ inline constexpr std::string_view kSampleCalls[] = {
     "bzpopmax z 1",
     "zrandmember z 2 withscores",
     "zscan z 0",
+    "zscan z 0 noscores",
     "zunion 2 z z2 weights 2 3 aggregate max withscores",
     "zinter 2 z z2",
     "zdiff 2 z z2",
     "zunionstore z3 2 z z2",
     "zinterstore z3 2 z z3",
     "zdiffstore z3 2 z z2",
+    "zunion 2 z z2 weights 0.1 3 aggregate count withscores",
+    "zinter 2 z z2 aggregate count",
+    "zunionstore z3 2 z z2 aggregate count",
+    "zinterstore z3 2 z z3 aggregate count",
     "zintercard 2 z z2 limit 1",
     "xadd x maxlen ~ 9 1-1 f v",
     "xgroup create x g 0 mkstream entriesread 0",
@@ -165,6 +174,11 @@ inline constexpr std::string_view kSampleCalls[] = {
     "xinfo stream x full count 1",
     "xinfo groups x",
     "xinfo consumers x g",
+    "xadd x delref maxlen 9 6-6 f v",
+    "xread streams x +",
+    "xreadgroup group g c count 1 claim 100000 streams x >",
+    "xtrim x maxlen 1 acked",
+    "xcfgset x idmp-duration 60 idmp-maxsize 5",
     "xack x g 1-1",
     "xackdel x g acked ids 1 1-1",
     "xdelex x delref ids 1 7-7",
