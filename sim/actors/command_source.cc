@@ -23,6 +23,7 @@ constexpr std::string_view kOptions =
     "nx xx gt lt ch incr get keepttl persist ex px count match limit rank maxlen minid ~ left right before after min "
     "max "
     "withscores withscore withvalues novalues byscore bylex rev weights aggregate sum alpha desc store replace and or "
+    "noscores keepref delref acked diff one "
     "xor not bit byte len idx full justid force noack nomkstream mkstream ifeq ifne - + -inf +inf (1 [a (d * $ 0-1";
 
 // Patterns for the commands whose syntax random words hardly meet, or whose effect needs an earlier command.
@@ -30,6 +31,7 @@ constexpr std::string_view kHints[] = {
     "bitfield <bitmap> incrby|set u8|i5 <count> <index>",
     "bitfield_ro <bitmap> get u8|i5 <count>",
     "bitop and|or|xor <bitmap> [<bitmap>]",
+    "bitop diff|diff1|andor|one <bitmap> <bitmap> [<bitmap>]",
     "setbit <bitmap> <count> 0|1",
     "lmpop 2 <list> <list> left|right count <count>",
     "blmpop 1 2 <list> <list> left|right",
@@ -40,6 +42,10 @@ constexpr std::string_view kHints[] = {
     "zlexcount|zremrangebylex|zrangebylex|zrevrangebylex <sorted-set> -|[b|+ (e|+|-",
     "zunion|zinter|zdiff|zintercard 2 <sorted-set> <sorted-set>",
     "zunionstore|zinterstore|zdiffstore <sorted-set> 2 <sorted-set> <sorted-set>",
+    "zunion|zinter 2 <sorted-set> <sorted-set> aggregate count withscores",
+    "zunionstore|zinterstore <sorted-set> 2 <sorted-set> <sorted-set> aggregate count",
+    "zscan <sorted-set> 0 noscores",
+    "hscan <hash> 0 novalues",
     "sintercard 2 <set> <set>",
     "msetex 2 <string> <value> <string> <value> nx|xx",
     "hgetdel|hpersist|httl|hpttl|hexpiretime|hpexpiretime <hash> fields 1 a|b|c",
@@ -49,14 +55,22 @@ constexpr std::string_view kHints[] = {
     "geoadd <geo> [<index> <count> <member>]",
     "geosearch <geo> fromlonlat 0 0 byradius 900 km",
     "geosearchstore <geo> <geo> fromlonlat 0 0 bybox 900 900 km",
+    "geosearch <geo> bypolygon 3 -9 0 9 0 <index> <count>",
+    "geosearchstore <geo> <geo> bypolygon 3 -9 0 9 0 <index> <count>",
     "georadius|georadius_ro <geo> 0 0 900 km",
     "georadiusbymember|georadiusbymember_ro <geo> <member> 900 km",
     "json.set <json> $ {\"a\":[1]}|[1,2]|7",
     "xadd <stream> * [<member> <value>]",
+    "xadd <stream> keepref|delref|acked maxlen <count> * [<member> <value>]",
+    "xadd <stream> idmp a|b <member> * [<member> <value>]",
+    "xadd <stream> idmpauto a|b * <member> a|b",
+    "xcfgset <stream> idmp-duration|idmp-maxsize <count>",
     "xtrim <stream> maxlen <count>",
-    "xread count <count> streams <stream> 0",
+    "xtrim <stream> maxlen <count> keepref|delref|acked",
+    "xread count <count> streams <stream> 0|+",
     "xgroup create <stream> a 0 mkstream",
     "xreadgroup group a b|c count <count> streams <stream> >|0",
+    "xreadgroup group a b|c count <count> claim 0|500 streams <stream> >",
     "xautoclaim <stream> a b|c 0 0",
     "xdelex <stream> ids 1 0-1",
     "xackdel <stream> a ids 1 0-1",

@@ -19,6 +19,8 @@ bool is_refusal(const RespReply& reply) {
   // A node that has just joined does not know yet that clients need no login, and so takes only small commands.
   if (reply.text.starts_with("ERR Protocol error: unauthenticated")) return true;
   if (reply.text.find("did not end in time (--request-timeout)") != std::string::npos) return true;
+  // A newer command or option works once the upgrade is finalized.
+  if (is_error(reply) && reply.text.find("needs cluster version") != std::string::npos) return true;
   return is_error(reply) &&
          std::ranges::none_of(kOfCommands, [&](std::string_view code) { return reply.text.starts_with(code); });
 }
