@@ -24,8 +24,9 @@ import time
 
 import redis
 
+import since_7_0
 import type_replies
-from type_cases import ONE_SHAPE as KEEP_WHOLE, TypeMaker
+from type_cases import ONE_SHAPE as KEEP_WHOLE, SCRIPTS, TypeMaker
 from value_cases import ValueMaker
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
@@ -199,7 +200,8 @@ class Maker:
             if "'" not in word and self.rng.random() < 0.3 and all(" " <= c <= "~" for c in word):
                 return "'" + word + "'"
             return '"' + "".join(c if " " <= c <= "~" and c not in '\\"' else f"\\x{ord(c):02x}" for c in word) + '"'
-        line = self.pick(" ", "  ", "\t").join(quoted(word) for word in self.command())
+        words = since_7_0.with_both_ends(self.command())  # only an array can be rewritten for Redis
+        line = self.pick(" ", "  ", "\t").join(quoted(word) for word in words)
         return self.pick("", "", "", " ") + line + self.pick("", "", "", " ") + self.pick("\r\n", "\r\n", "\n")
 
     def raw(self):
@@ -233,11 +235,11 @@ class Maker:
         return items
 
 
-def make_case(seed, only):
+def make_case(seed, only, is_for_7_0=True):
     """A third of the cases is about TYPES and a third about BUILT_ON_TYPES, unless `only` names a kind."""
     rng = random.Random(seed)
     if only in TYPES or (only is None and seed % 3 == 1):
-        return TypeMaker(rng).case([only] if only else TYPES)
+        return TypeMaker(rng, is_for_7_0).case([only] if only else TYPES)
     if only in BUILT_ON_TYPES or (only is None and seed % 3 == 2):
         return ValueMaker(rng).case([only] if only else BUILT_ON_TYPES)
     return Maker(rng).case()
@@ -365,17 +367,25 @@ def up_to_the_advice(reply):
     return reply.partition(b". Try ")[0] if reply.startswith(b"-ERR unknown subcommand ") else reply
 
 
-def are_alike(item, expected, got, earlier):
-    """Returns whether both replies to an item are right. `earlier` has the commands before it."""
+def words_of(item):
+    """Returns the words of an item's command, also if a script calls it. Of an inline command, only the name."""
+    return type_replies.without_script(item.get("command", [name_of(item)]))
+
+
+def are_alike(item, expected, got):
+    """Returns whether both replies to an item are right."""
     if up_to_the_advice(expected) == up_to_the_advice(got):
         return True
     if item is None:
         return False
-    words = type_replies.without_script(item.get("command", [name_of(item)]))
+    words = words_of(item)
     name = words[0].upper()
+    if name == "XINFO" and SCRIPTS[1] in item.get("command", []) and expected and got:
+        expected, got = (type_replies.encode(type_replies.with_sorted_facts(type_replies.parse(each)[0]))
+                         for each in (expected, got))
     if name in EXCEPTIONS:
         return EXCEPTIONS[name](expected, got)
-    return type_replies.are_alike(words, expected, got, earlier)
+    return type_replies.are_alike(words, expected, got)
 
 
 def with_transactions_opened(answered):
@@ -390,7 +400,7 @@ def with_transactions_opened(answered):
         queued = queued + [item] if expected == b"+QUEUED\r\n" else []
 
 
-def first_difference(items, theirs, ours):
+def first_difference(items, theirs, ours, is_of_7_0=False):
     """Returns None, or (item or None, reply of redis, reply of fluxkv)."""
     commands = [item for item in items if "resp3" not in item]
     known = next((i for i, item in enumerate(commands) if "raw" in item), len(commands))
@@ -402,9 +412,11 @@ def first_difference(items, theirs, ours):
         # Redis accepts any two bytes as the end of a bulk string; FluxKV closes the connection.
         if got == b"-ERR Protocol error: bulk string does not end with CRLF\r\n" and item is None:
             return None
-        if not are_alike(item, expected, got, earlier):
+        is_translated = is_of_7_0 and item is not None and expected and got
+        both = since_7_0.comparable(words_of(item), expected, got, earlier) if is_translated else (expected, got)
+        if not are_alike(item, *both):
             return item, expected, got
-        earlier.append(item.get("command", []) if item else [])
+        earlier.append(words_of(item) if item else [""])
     return None
 
 
@@ -477,10 +489,10 @@ class Pair:
         self.flux = Door(flux_port)
 
     def difference(self, items, patience=0.2):
-        theirs = self.redis.answers([type_replies.for_redis(item) for item in items], patience)
+        theirs = self.redis.answers([since_7_0.for_redis(item) for item in items], patience)
         # Where Redis waits for more bytes, FluxKV must wait, too.
         ours = self.flux.answers(items, 5.0 if theirs.endswith(END_REPLY) else patience)
-        return first_difference(items, theirs, ours)
+        return first_difference(items, theirs, ours, is_of_7_0=True)
 
     def shrink(self, items):
         """Removes items and then arguments, as long as there is still a difference."""

@@ -32,8 +32,9 @@ SCRIPTS = ["return redis.pcall(unpack(ARGV))", "redis.setresp(3) return redis.pc
 
 
 class TypeMaker:
-    def __init__(self, rng):
+    def __init__(self, rng, is_for_7_0=False):
         self.rng = rng
+        self.is_for_7_0 = is_for_7_0
         self.size = self.pick(6, 6, 20, 150, 600)  # about the number of elements in a collection
         self.last_id = 0
         self.has_transaction = rng.random() < 0.25
@@ -227,6 +228,7 @@ class TypeMaker:
         keys = self.some(lambda: self.key(STREAMS), 1, self.pick(1, 2))
         ids = [self.pick(self.id(), "0", *special_ids) for _ in keys]
         ids = ["0" if each == f"{MAX_ID}-{MAX_ID}" else each for each in ids]  # Redis takes the highest id for ">"
+        ids = ["-" if each == "+" and self.is_for_7_0 else each for each in ids]
         return [*self.maybe("COUNT", self.count()), *self.maybe("BLOCK", self.pick(*MILLISECONDS), share=0.2),
                 "STREAMS",
                 *keys, *ids, *self.maybe("0", share=0.03)]
@@ -313,6 +315,14 @@ class TypeMaker:
             return command[:self.rng.randint(1, len(command))] + self.maybe("FOO")  # a wrong number of arguments
         return command
 
+    @staticmethod
+    def creations_of_consumers(command):
+        """Redis 7.0 creates a consumer only when it gets an entry. So these commands come first."""
+        if command[0] in ("XCLAIM", "XAUTOCLAIM") and command[3:]:
+            return [["XGROUP", "CREATECONSUMER", *command[1:4]]]
+        streams = command[command.index("STREAMS") + 1:] if command[0] == "XREADGROUP" else []
+        return [["XGROUP", "CREATECONSUMER", key, *command[2:4]] for key in streams[:len(streams) // 2]]
+
     def case(self, kinds):
         """Returns the items of a case about one of the kinds: list, set, zset or stream."""
         make, usual, others = {
@@ -323,6 +333,7 @@ class TypeMaker:
         share_in_scripts = self.pick(0, 0, 0, 0.5)
         for command in self.some(lambda: self.command(make, usual), 5, 40):
             in_script = self.rng.random() < share_in_scripts and NOT_IN_SCRIPTS.isdisjoint(command)
+            commands += self.creations_of_consumers(command) if self.is_for_7_0 else []
             commands.append(["EVAL", self.pick(*SCRIPTS), "0", *command] if in_script else command)
         if self.has_transaction:
             commands.insert(self.rng.randint(first, len(commands)), ["MULTI"])

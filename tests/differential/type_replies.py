@@ -17,7 +17,7 @@ NULL, EMPTY_PAGE = (b"$-1\r\n", b"_\r\n"), (b"*2\r\n$1\r\n0\r\n*0\r\n",)
 KEY_FIRST = {
     "LINDEX": NULL, "SSCAN": EMPTY_PAGE, "ZSCAN": EMPTY_PAGE, "XDEL": (b":0\r\n",), "XACK": (b":0\r\n",),
     **dict.fromkeys("""LSET ZUNION ZINTER ZDIFF ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZINTERCARD XGROUP XINFO XCLAIM XREAD
-                    XREADGROUP""".split(), ()),
+                    XREADGROUP XCFGSET""".split(), ()),
     **dict.fromkeys(SEARCHES + ("GEOSEARCHSTORE",), (b"*0\r\n", b":0\r\n"))}
 ABOUT_THE_KEY = (b"-WRONGTYPE ", b"-NOGROUP ", b"-ERR no such key", b"-ERR The XGROUP subcommand requires the key",
                  b"-ERR could not decode requested zset member")
@@ -25,23 +25,10 @@ ABOUT_ARGUMENTS = (b"-ERR syntax error", b"-ERR value is ", b"-ERR weight value 
                    b"-ERR Invalid ", b"-ERR invalid longitude", b"-ERR unsupported unit", b"-ERR need numeric",
                    b"-ERR radius cannot", b"-ERR height or width", b"-ERR COUNT must",
                    b"-ERR Unrecognized XCLAIM option", b"-ERR The $ ID is", b"-ERR The > ID can",
-                   b"-ERR unknown subcommand or")
+                   b"-ERR unknown subcommand or", b"-ERR IDMP-", b"-ERR At least one parameter", b"-ERR exactly one of",
+                   b"-ERR STORE option in", b"-ERR GEOSEARCHSTORE is not", b"-ERR The + ID is")
 # Times, and the shape of Redis's tree.
-OWN_NUMBERS = (b"idle", b"seen-time", b"radix-tree-keys", b"radix-tree-nodes")
-
-HGETDEL = """local values = {}
-for i, field in ipairs(ARGV) do
-  values[i] = redis.pcall('HGET', KEYS[1], field)
-  if type(values[i]) == 'table' then return values[i] end
-  redis.call('HDEL', KEYS[1], field)
-end
-return values"""
-
-
-def for_redis(item):
-    """Returns the item that Redis 7.0 gets. A script stands in for HGETDEL, which is newer."""
-    words = item.get("command", [""])
-    return {"command": ["EVAL", HGETDEL, "1", words[1], *words[4:]]} if words[0] == "HGETDEL" and words[4:] else item
+OWN_NUMBERS = (b"idle", b"seen-time", b"inactive", b"active-time", b"radix-tree-keys", b"radix-tree-nodes")
 
 
 def parse(data, at=0):
@@ -59,6 +46,41 @@ def parse(data, at=0):
         element, at = parse(data, at)
         elements.append(element)
     return Reply(kind, elements), at
+
+
+def encode(reply):
+    if reply.value is None:
+        return reply.kind + b"-1\r\n"
+    if isinstance(reply.value, list):
+        count = len(reply.value) // (2 if reply.kind == b"%" else 1)
+        return b"%s%d\r\n" % (reply.kind, count) + b"".join(map(encode, reply.value))
+    return reply.kind + (b"%d\r\n" % len(reply.value) if reply.kind in b"$=!" else b"") + reply.value + b"\r\n"
+
+
+def with_leaves(reply, change):
+    """Applies a function to the bytes of each scalar."""
+    if isinstance(reply.value, list):
+        return Reply(reply.kind, [with_leaves(each, change) for each in reply.value])
+    return reply if reply.value is None else Reply(reply.kind, change(reply.value))
+
+
+def with_sorted_facts(reply):
+    """Sorts the maps in a reply of XINFO. A script that has got them as tables returns them in any order."""
+    if not isinstance(reply.value, list):
+        return reply
+    elements = [with_sorted_facts(each) for each in reply.value]
+    if any(each.value in (b"name", b"length") for each in elements[::2]):
+        elements = [each for pair in sorted(zip(elements[::2], elements[1::2])) for each in pair]
+    return Reply(reply.kind, elements)
+
+
+def without_facts(reply, names):
+    """Removes these names, with their values, from a reply of XINFO."""
+    if not isinstance(reply.value, list):
+        return reply
+    before = [None] + [each.value for each in reply.value]
+    return Reply(reply.kind, [without_facts(each, names) for name, each in zip(before, reply.value)
+                              if name not in names and each.value not in names])
 
 
 def in_order(reply, width):
@@ -81,13 +103,22 @@ def without_delivery_times(pending):
                                 for entry in pending.value])
 
 
+def without_idle_times(reply):
+    """With CLAIM, an entry ends with its idle time and the count of its deliveries."""
+    if not isinstance(reply.value, list):
+        return reply
+    if [each.kind for each in reply.value] == [b"$", b"*", b":", b":"]:
+        return Reply(reply.kind, [*reply.value[:2], ANY_NUMBER, reply.value[3]])
+    return Reply(reply.kind, [without_idle_times(each) for each in reply.value])
+
+
 def without_own_numbers(reply, names):
-    """Hides the values of these names in a reply of XINFO."""
+    """Hides the values of these names in a reply of XINFO, except -1, which stands for never."""
     if not isinstance(reply.value, list):
         return reply
     elements = []
     for name, each in zip([None] + [each.value for each in reply.value], reply.value):
-        if name in names:
+        if name in names and each.value != b"-1":
             elements.append(ANY_NUMBER)
         elif name == b"pending" and isinstance(each.value, list):
             elements.append(without_delivery_times(each))
@@ -99,11 +130,11 @@ def without_own_numbers(reply, names):
 def with_fewer_digits(reply):
     if isinstance(reply.value, list):
         return Reply(reply.kind, [with_fewer_digits(each) for each in reply.value])
-    is_fraction = re.fullmatch(rb"\d+\.\d+(e-\d+)?", reply.value or b"")
+    is_fraction = re.fullmatch(rb"\d+\.\d+(e[-+]\d+)?", reply.value or b"")
     return Reply(reply.kind, b"%.10g" % float(reply.value)) if is_fraction else reply
 
 
-def normal_form(words, reply, after_trim):
+def normal_form(words, reply):
     """Returns the reply without the parts that each server may choose."""
     name = words[0]
     if name.startswith(("Z", "BZ")):
@@ -116,7 +147,7 @@ def normal_form(words, reply, after_trim):
         return in_order(reply, 2 if "WITHSCORES" in words else 1)
     if name in SEARCHES and not {"ASC", "desc", "COUNT"} & set(words):
         return in_order(reply, 1)
-    if name == "SSCAN":
+    if name == "SSCAN" or (name == "ZSCAN" and "NOSCORES" in words):
         return Reply(reply.kind, [in_order(each, 1) for each in reply.value])
     if name == "ZSCAN":  # here the spelling of a score depends on Redis's encoding: 1e+17 or 100000000000000000
         cursor, page = reply.value
@@ -124,8 +155,10 @@ def normal_form(words, reply, after_trim):
         return Reply(reply.kind, [cursor, in_order(Reply(page.kind, pairs), 2)])
     if name == "XPENDING" and len(words) > 3:
         return without_delivery_times(reply)
+    if name == "XREADGROUP" and "CLAIM" in words:
+        return without_idle_times(reply)
     if name == "XINFO":
-        return without_own_numbers(reply, OWN_NUMBERS + ((b"lag",) if after_trim else ()))
+        return without_own_numbers(reply, OWN_NUMBERS)
     return reply
 
 
@@ -134,16 +167,15 @@ def without_script(words):
     return words[3:] if words[0] == "EVAL" and words[3:] and words[1] in SCRIPTS else words
 
 
-def are_alike(words, theirs, ours, earlier):
-    """Returns whether both replies to a command are right. `earlier` has the commands before it."""
+def are_alike(words, theirs, ours):
+    """Returns whether both replies to a command are right."""
     if not theirs or not ours:
         return False
     if words[0] in KEY_FIRST and theirs.startswith(ABOUT_THE_KEY + KEY_FIRST[words[0]]) and theirs != ours:
         return ours.startswith(ABOUT_ARGUMENTS)
     if words[0] in ("ZRANK", "ZREVRANK") and len(words) == 4:  # the place of WITHSCORE
         return theirs.startswith(b"-ERR wrong number of arguments") and ours == b"-ERR syntax error\r\n"
-    after_trim = any("MAXLEN" in each or "MINID" in each for each in earlier)
-    return normal_form(words, parse(theirs)[0], after_trim) == normal_form(words, parse(ours)[0], after_trim)
+    return normal_form(words, parse(theirs)[0]) == normal_form(words, parse(ours)[0])
 
 
 def exchange_dumps(ports):
@@ -172,7 +204,11 @@ def exchange_dumps(ports):
     def contents(client, read):
         reply = client.execute_command(*read)
         if read is whole_stream:
+            for consumer in (each for group in reply[-1] for each in group[-1] if each[4] == b"active-time"):
+                del consumer[4:6]  # Redis 7.0 lacks it
             return [pair for pair in zip(reply[::2], reply[1::2]) if not pair[0].startswith(b"radix-tree-")]
+        if read[0] == "ZRANGE":
+            return reply[::2], [float(score) for score in reply[1::2]]
         return sorted(reply) if read[0] == "SMEMBERS" else reply
 
     clients = [redis.Redis(port=port, socket_timeout=20) for port in ports]

@@ -104,6 +104,16 @@ def test_keys_migrate_from_redis_8_and_valkey_9():
             assert ours.restore("bits", 0, theirs.dump("bits")) and ours.get("bits") == theirs.get("bits")
 
 
+def test_both_peers_restore_a_stream_with_producers_and_polling_consumers():
+    for package, version in (("redis-server", "8.8"), ("valkey-server", "9.1")):
+        with RedisServer(install(package, version) / "bin/redis-server") as peer, Cluster(1) as cluster:
+            ours, theirs = redis.Redis(port=cluster.nodes[0].resp), redis.Redis(port=peer.port)
+            for write in ("XADD x IDMP p 1 * f v", "XGROUP CREATE x g $", "XREADGROUP GROUP g c STREAMS x >"):
+                ours.execute_command(*write.split())
+            assert theirs.restore("x", 0, ours.dump("x")) and theirs.xrange("x") == ours.xrange("x")
+            assert [each["name"] for each in theirs.xinfo_consumers("x", "g")] == [b"c"]
+
+
 def test_redis_restores_a_hash_with_deadlines():
     with RedisServer(install("redis-server", "8.8") / "bin/redis-server") as oracle, Cluster(1) as cluster:
         ours, theirs = redis.Redis(port=cluster.nodes[0].resp), redis.Redis(port=oracle.port)
