@@ -43,6 +43,7 @@ OWN = [
       for name in ("get-master-addr-by-name", "help", "master", "masters", "replicas", "sentinels", "slaves")],
     ("waitaof", ["slow", "connection"], 0),
     ("xackdel", ["write", "stream", "fast"], 2),
+    ("xcfgset", ["write", "stream", "fast"], 2),
     ("xdelex", ["write", "stream", "fast"], 2),
 ]
 

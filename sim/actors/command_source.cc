@@ -74,6 +74,10 @@ constexpr std::string_view kHints[] = {
     "xautoclaim <stream> a b|c 0 0",
     "xdelex <stream> ids 1 0-1",
     "xackdel <stream> a ids 1 0-1",
+    "json.mset <json> $ {\"a\":[1],\"n\":1} <json> $ [true,\"x\"]",
+    "json.merge|json.arrappend|json.arrindex <json> $|$..a <index>",
+    "json.numincrby|json.nummultby <json> $..* <index>",
+    "json.del|json.clear|json.arrpop|json.toggle <json> $.a|$[0]|$..*",
 };
 
 using Tokens = std::vector<std::string>;

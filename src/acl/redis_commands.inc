@@ -407,6 +407,7 @@ constexpr Command kCommands[] = {
     {"xackdel", 0x4804, 2, 2, false},
     {"xadd", 0x4804, 2, 2, false},
     {"xautoclaim", 0x4804, 2, 2, false},
+    {"xcfgset", 0x4804, 2, 2, false},
     {"xclaim", 0x4804, 2, 2, false},
     {"xdel", 0x4804, 2, 2, false},
     {"xdelex", 0x4804, 2, 2, false},

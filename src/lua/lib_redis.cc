@@ -186,12 +186,12 @@ void open_redis(lua_State* vm) {
                                                                {"REPL_SLAVE", 2},
                                                                {"REPL_REPLICA", 2},
                                                                {"REPL_ALL", 3},
-                                                               {"REDIS_VERSION_NUM", 0x07000F}};
+                                                               {"REDIS_VERSION_NUM", 0x070400}};
   for (const auto& [name, value] : kConstants) {
     lua_pushinteger(vm, value);
     lua_setfield(vm, -2, name);
   }
-  push(vm, "7.0.15");
+  push(vm, "7.4.0");
   lua_setfield(vm, -2, "REDIS_VERSION");
 }
 

@@ -1,5 +1,7 @@
 #include "server/blocking_call.h"
 
+#include <absl/strings/str_join.h>
+
 #include <algorithm>
 #include <map>
 
@@ -13,6 +15,7 @@ namespace {
 constexpr Micros kOutagePause = Millis(100);
 // How long a client with an offer waits for its other groups. Less than an offer lasts.
 constexpr Micros kOtherGroupsPatience = Millis(100);
+constexpr Micros kPollPause = Millis(250);
 constexpr Millis kBlockedMax = std::chrono::hours(24 * 365 * 100);
 
 bool is_null(std::string_view answer) {
@@ -36,9 +39,9 @@ void BlockingCall::start(api::KvService& kv, Client client) {
   kv_ = &kv;
   client_ = std::move(client);
   groups_.assign(parsed_.blocking->wanted.size(), kNoGroup);
-  for (size_t i = 0; client_.key_groups != nullptr && !client_.key_groups->empty() && i < groups_.size(); ++i) {
-    const auto known = client_.key_groups->find(parsed_.keys[i]);
-    if (known != client_.key_groups->end()) groups_[i] = known->second, is_split_ = true;
+  for (size_t i = 0; client_.earlier != nullptr && !client_.earlier->groups.empty() && i < groups_.size(); ++i) {
+    const auto known = client_.earlier->groups.find(parsed_.keys[i]);
+    if (known != client_.earlier->groups.end()) groups_[i] = known->second, is_split_ = true;
   }
   make_parts();
   if (parsed_.blocking->timeout > Millis(0)) {
@@ -130,10 +133,10 @@ Status BlockingCall::take_offer(Part& part, const api::ReadReply& reply) {
   if (offer.key) part.offered = part.keys[std::min<size_t>(*offer.key, part.keys.size() - 1)];
   if (!is_split_ || reply.position.group == GroupId()) return {};
   for (const size_t key : part.keys) {
-    if (std::exchange(groups_[key], reply.position.group) == reply.position.group || client_.key_groups == nullptr)
+    if (std::exchange(groups_[key], reply.position.group) == reply.position.group || client_.earlier == nullptr)
       continue;
-    if (client_.key_groups->size() > 2 * groups_.size()) client_.key_groups->clear();
-    client_.key_groups->insert_or_assign(std::string(parsed_.keys[key]), reply.position.group);
+    if (client_.earlier->groups.size() > 2 * groups_.size()) client_.earlier->groups.clear();
+    client_.earlier->groups.insert_or_assign(std::string(parsed_.keys[key]), reply.position.group);
   }
   return {};
 }
@@ -176,7 +179,23 @@ void BlockingCall::look_at_other_parts() {
   }
 }
 
+// XREADGROUP creates its consumer, and notes that it is alive, even if it gets nothing. That is a write, so a consumer
+// that waits more often does it only once in a while.
+bool BlockingCall::is_poll_due() {
+  EarlierWaits* const earlier = client_.earlier;
+  if (earlier == nullptr || !parsed_.blocking->arguments_for || !parsed_.writes()) return false;
+  const uint64_t poll = fnv1a(absl::StrJoin(texts_, " "));
+  if (earlier->poll == poll && loop_.now() - earlier->polled < kPollPause) return false;
+  earlier->poll = poll;
+  earlier->polled = loop_.now();
+  return true;
+}
+
 void BlockingCall::on_nothing() {
+  if (step_ == Step::kBegin && state_ == State::kAsking && is_poll_due()) {
+    for (Part& part : parts_) part.offered = part.keys.front();
+    return run();
+  }
   if (unblocked_ || is_late_) return end({.status = unblocked_.value_or(Status())});
   if (has_hung_up_) return end({.is_client_gone = true});
   const bool is_first = !std::exchange(has_waited_, true);

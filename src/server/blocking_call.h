@@ -13,7 +13,7 @@
 
 #include "api/kv_service.h"
 #include "env/scoped_timer.h"
-#include "server/key_groups.h"
+#include "server/earlier_waits.h"
 #include "types/table.h"
 
 namespace flux::server {
@@ -33,7 +33,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
     std::function<Status()> check_rights = {};  // called before the command runs; may be null
     std::function<void()> on_wait = {};         // called when the first try has found nothing; may be null
     std::function<void(const Outcome&)> done = {};
-    KeyGroups* key_groups = nullptr;  // is read and updated until `done`; may be null
+    EarlierWaits* earlier = nullptr;  // is read and updated until `done`; may be null
   };
 
   // REQUIRES: the words are a valid call of the row that blocks.
@@ -74,6 +74,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   void run(bool is_joint = true);
   std::vector<size_t> keys_to_run(bool is_joint);
   void on_result(Outcome outcome);
+  bool is_poll_due();
   void on_nothing();
   void put_back(std::string_view answer);
   void end(const Outcome& outcome);

@@ -253,7 +253,7 @@ Result<bool> StreamFollower::add_to(Step& step, commands::Arguments words) {
   const bool has_wide_write = !step.writes.empty() && step.writes.back().kind == kWideWrite;
   if (step.writes.size() >= kStepWritesMax || step.flush != kNothing || has_wide_write) return false;
   if (names_producer(words)) {
-    FLUX_RETURN_IF_ERROR(leave_out("idmp", "the source has run XADD with IDMP, and FluxKV has no place for producers"));
+    FLUX_RETURN_IF_ERROR(leave_out("idmp", "the source has run XADD with IDMP, and the import leaves producers out"));
   }
   // Only a command of one part can be for the next step.
   for (const Words& part : rewrite(words)) {

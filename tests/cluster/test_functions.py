@@ -8,7 +8,7 @@ import redis
 from backups import Repository
 from cluster import ROOT, Cluster, wait_for
 from gateway import Gateway
-from system_redis import IS_NEWER, VERSION
+from system_redis import VERSION
 from test_programs import error_of
 from upgrade.fixtures import open_fixture
 
@@ -119,10 +119,8 @@ def talk(port, dialogue, resp3):
 
 
 def as_in_7_0(lines):
-    """Later releases of Redis name their own version: as text, and before the checksum of an empty FUNCTION DUMP."""
-    if not IS_NEWER:
-        return lines
-    text = b"\r\n".join(lines).replace(f"${len(VERSION)}\r\n{VERSION}\r\n".encode(), b"$6\r\n7.0.15\r\n")
+    """Each release of Redis names its own version: as text, and before the checksum of an empty FUNCTION DUMP."""
+    text = b"\r\n".join(lines).replace(f"${len(VERSION)}\r\n{VERSION}\r\n".encode(), b"$5\r\n7.4.0\r\n")
     return text.replace(bytes.fromhex("0c0096ed6880f5553c93"), bytes.fromhex("0a005d9b5c400f7fa2da")).split(b"\r\n")
 
 

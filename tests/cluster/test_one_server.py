@@ -249,6 +249,18 @@ def test_a_waiter_for_several_groups_is_served_as_by_one():
             assert [len(entries) for _, entries in worker(*read)] == [10]
 
 
+def test_a_consumer_that_waits_in_vain_is_seen():
+    with Cluster(1, flags=["--groups", "3"]) as cluster:
+        client, streams = connect(cluster.nodes[0]), dict.fromkeys("abcd", ">")
+        for name in streams:
+            assert client.xgroup_create(name, "g", mkstream=True)
+        for consumer in "first", "second":
+            assert not client.xreadgroup("g", consumer, streams, block=10)
+        for name in streams:
+            seen = [(each["name"], each["inactive"]) for each in client.xinfo_consumers(name, "g")]
+            assert seen == [(b"first", -1), (b"second", -1)]
+
+
 def test_databases_are_swapped():
     for groups in ("1", "3"):
         with Cluster(1, flags=["--groups", groups]) as cluster:

@@ -89,7 +89,7 @@ PING
 
 NOT_IN_REDIS_7_0 = (b"flux.", b"hgetdel", b"hgetex", b"hsetex", b"hexpire", b"hpexpire", b"hpersist", b"httl", b"hpttl",
                     b"delex", b"delifeq", b"digest", b"msetex", b"waitaof", b"xackdel", b"xdelex", b"ft.", b"json.",
-                    b"sentinel", b"commandlog")
+                    b"sentinel", b"commandlog", b"xcfgset")
 
 # A way to call each command of FluxKV that has keys.
 CALLS = ["APPEND {0} x", "COPY {0} {1}", "DECR {0}", "DECRBY {0} 1", "DEL {0} {1}", "EXISTS {0} {1}", "EXPIRE {0} 9",

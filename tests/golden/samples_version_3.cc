@@ -19,6 +19,12 @@ Samples samples_of_version_3() {
       {"lineage/term", lineage},
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
       {"shard/command/22", kv::encode(kv::AddShards{ConfigNum(3), ConfigNum(2), {{ShardId(4), {"a", "b"}}}})},
+      {"shard/command/18/missing_and_empty",
+       kv::encode(
+           kv::BeginIndex{{.id = 1,
+                           .name = "i",
+                           .prefixes = {"p"},
+                           .schema = {{.name = "t", .path = "t", .indexes_missing = true, .indexes_empty = true}}}})},
       {"feed/chain", write_fields(kv::StringHistory::Chain{"key", Version(1), Version(2), 3, 4})},
       {"feed/place", write_fields(kv::StringHistory::Place{1, 2, 3})},
       {"identity", node::encode_identity({.pinned = kVersion3})},

@@ -3,7 +3,7 @@
 
 #include <memory>
 
-#include "server/key_groups.h"
+#include "server/earlier_waits.h"
 #include "server/resp/command.h"
 
 namespace flux::server {
@@ -28,7 +28,7 @@ class Blocking {
 
  private:
   std::shared_ptr<BlockingCall> blocked_;
-  std::unique_ptr<KeyGroups> key_groups_;  // null until the first call
+  std::unique_ptr<EarlierWaits> earlier_;  // null until the first call
 };
 
 }  // namespace flux::server::resp

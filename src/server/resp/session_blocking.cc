@@ -36,7 +36,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
       });
     };
     blocked_ = std::move(call);
-    if (key_groups_ == nullptr) key_groups_ = std::make_unique<KeyGroups>();
+    if (earlier_ == nullptr) earlier_ = std::make_unique<EarlierWaits>();
     session.watch_for_hangup(true);
     if (session.has_input_ended() || session.is_closing()) blocked_->hang_up();
     blocked_->start(session.kv(), {.keyspace = session.settings().keyspace,
@@ -45,7 +45,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
                                    .check_rights = check_rights,
                                    .on_wait = [&session] { ++session.context().stats.waits_begun; },
                                    .done = done,
-                                   .key_groups = key_groups_.get()});
+                                   .earlier = earlier_.get()});
   });
 }
 
