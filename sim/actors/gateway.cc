@@ -14,7 +14,8 @@ class GatewayProcess {
                                                 upstream::InvokerOptions{{&world.network()}, {&world.network()}},
                                                 shared_, nullptr, rng);
     door_ = server::resp::Door::open(world.network(), {worker_->services()},
-                                     {.listen = address_of(Cluster::kGateway, Port::kResp)})
+                                     {.listen = address_of(Cluster::kGateway, Port::kResp),
+                                      .first_client_id = server::resp::first_client_id_from(0)})
                 .value();
   }
   // Tasks and requests hold connections, which use their door.

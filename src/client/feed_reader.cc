@@ -61,7 +61,9 @@ void FeedReader::ask(GroupId group, Source& source) {
                                 .after = source.through,
                                 .bytes_max = options_.page_bytes,
                                 .wait = is_started_ && !catches_up,
-                                .until = is_started_ ? options_.until : least_,
+                                .until = catches_up    ? source.goal
+                                         : is_started_ ? options_.until
+                                                       : least_,
                                 .ranges = !is_started_,
                                 .prefix = options_.prefix,
                                 .keys_only = options_.keys_only},
@@ -77,6 +79,11 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply, uint64_t catch
   if (found == sources_.end()) return;
   Source& source = found->second;
   (catches_up != 0 ? source.is_catching_up : source.is_asked) = false;
+  // A page ends before the group's newest change if it is full, or if a transaction is under way.
+  if (catches_up > source.caught_up && source.caught_up_at_goal == source.caught_up && reply.status.ok()) {
+    source.caught_up_at_goal = catches_up;
+    source.goal = reply.position.version;
+  }
   if (source.page != nullptr) return;  // the other read has won
   if (reply.status.code() == ErrorCode::kNotFound) {
     drop(group);
@@ -92,7 +99,6 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply, uint64_t catch
   Result<api::FeedPage> head = read_fields<api::FeedPage>(page->bytes, "a page of a feed");
   Result<std::vector<api::Change>> changes = head.ok() ? api::read_changes(head->changes) : head.status();
   if (!changes.ok()) return retry_later();
-  if (head->changes.size() < options_.page_bytes / 2) page->caught_up = catches_up;  // else it may have been cut
   page->head = std::move(head).value();
   page->changes = std::move(changes).value();
   set_expiries_apart(page->changes, std::max(source.through, page->head.begin));
@@ -252,7 +258,7 @@ bool FeedReader::finish_page() {
     if (is_finished) {
       if (source.page->head.through >= source.through || catch_ups_ == 0) source.has_part = source.page->head.has_part;
       source.through = std::max(source.through, source.page->head.through);
-      source.caught_up = std::max(source.caught_up, source.page->caught_up);
+      if (source.through >= source.goal) source.caught_up = source.caught_up_at_goal;
       source.page = nullptr;
     }
     if (is_finished || !batch_.changes.empty()) return true;

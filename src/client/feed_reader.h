@@ -55,14 +55,16 @@ class FeedReader final : public api::FeedStream {
     std::vector<api::Change> changes;
     std::deque<std::string> joined_texts;  // the changes that were joined point into them
     size_t next = 0;                       // the first change that was not delivered yet
-    uint64_t caught_up = 0;                // the calls of catch_up() for which the page has all changes of its group
   };
   struct Source {
     Version through;  // where the next page begins
     bool is_asked = false;
     bool has_part = false;  // as its last page has said
     std::shared_ptr<Page> page;
+    // The calls of catch_up() that the source has fulfilled, and those that it will have once it is through `goal`.
     uint64_t caught_up = 0;
+    uint64_t caught_up_at_goal = 0;
+    Version goal = {};
     bool is_catching_up = false;  // a linearizable read is under way, maybe beside the one that waits
 
     // All of its changes up to here were delivered.

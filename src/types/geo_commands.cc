@@ -332,14 +332,16 @@ Rows geo_rows() {
           kVersion3, 236, "geosearch", -7, kOneKey, kReads, kAll,
           "Returns the members in a circle, a box or a polygon.",
           "key ((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI)|"
-          "BYPOLYGON count (longitude latitude) ...) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
+          "BYPOLYGON count longitude latitude (longitude latitude) ...) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] "
+          "[WITHDIST] [WITHHASH]"),
       row<AreaSearch, &AreaSearch::parse_geosearch<true>>(v2, 165, "geosearchstore", -8, kTwoKeys, kGrows, kAll,
                                                           "Stores the members in a circle or a box."),
       row<PolygonSearch<true>>(
           kVersion3, 237, "geosearchstore", -8, kTwoKeys, kGrows, kAll,
           "Stores the members in a circle, a box or a polygon.",
           "destination source ((FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) "
-          "(M|KM|FT|MI)|BYPOLYGON count (longitude latitude) ...) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]"),
+          "(M|KM|FT|MI)|BYPOLYGON count longitude latitude (longitude latitude) ...) [ASC|DESC] [COUNT count [ANY]] "
+          "[STOREDIST]"),
       row<AreaSearch, &AreaSearch::parse_georadius<false, true>>(
           v2, 166, "georadius", -6, kKeyThenCounted, kGrows, kAll, "Returns or stores the members around a place.",
           "key longitude latitude radius (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] "

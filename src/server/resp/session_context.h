@@ -57,6 +57,7 @@ struct ClientInfo {
   std::string tracking_flags;       // as in CLIENT LIST
   int64_t redirect = -1;            // as CLIENT GETREDIR says
   int64_t queued = -1;              // commands since MULTI; -1: there was none
+  size_t watched = 0;               // keys
   size_t pending = 0;
   size_t unsent_bytes = 0;
   std::array<size_t, kSubscriptionKinds.size()> subscriptions = {};  // by SubscriptionKind

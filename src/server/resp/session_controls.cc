@@ -22,6 +22,7 @@ ClientInfo Session::describe() const {
     info.redirect = tracking_->redirect_id();
   }
   if (is_queuing()) info.queued = std::ssize(transaction_->queue());
+  if (transaction_ != nullptr) info.watched = transaction_->watched().size();
   info.pending = replies_.size();
   info.unsent_bytes = replies_.has_stream() ? replies_.stream().unsent_bytes() : 0;
   if (subscriptions_ != nullptr) {

@@ -39,7 +39,7 @@ def gather(program, port):
             yield f"{program} resp CONFIG SET {name}"
     commands = ask(port, "COMMAND", "LIST")
     yield from (f"{program} resp command {name}" for name in commands)
-    # COMMAND LIST leaves out subcommands, so those of Redis are tried.
+    # In releases up to version 2, COMMAND LIST leaves out subcommands, so those of Redis are tried.
     for name, sub in re.findall(r'"(\w+)\|([\w-]+)"', (ROOT / "src/acl/redis_commands.inc").read_text()):
         if name in commands and has_subcommand(port, name, sub):
             yield f"{program} resp command {name}|{sub}"

@@ -32,35 +32,41 @@ bool is_line_of(const std::string& user, uint64_t id, const std::string& line) {
 // --- In a gateway ----------------------------------------------------------------------------------------------------
 
 void OwnRosters::open(const CallerPtr& caller) {
-  if (caller != nullptr && open_.insert(caller.get()).second) report(caller, ++last_number_, {});
+  if (caller == nullptr) return;
+  const auto [entry, is_new] = rosters_.try_emplace(caller.get(), context_.loop, caller, ++last_number_);
+  if (is_new) report(entry->second, {});
 }
 
-void OwnRosters::report(const CallerPtr& caller, uint64_t number, const ClientReport& report) {
-  const auto retry = [this, caller, number] {
-    context_.loop.call_after(kRosterRetryPause, [this, caller, number] { answer(caller, number, std::nullopt); });
+bool OwnRosters::can_relay(const Roster& roster) const {
+  return roster.caller->account() != nullptr && context_.admin.cluster_version() >= kVersion3;
+}
+
+void OwnRosters::report(Roster& roster, const ClientReport& report) {
+  const auto retry = [this, &roster] {
+    roster.retry.start(kRosterRetryPause, [this, &roster] { answer(roster, std::nullopt); });
   };
-  if (caller->account() == nullptr || context_.admin.cluster_version() < kVersion3) return retry();
+  if (!can_relay(roster)) return retry();
   const std::string bytes = write_fields(report);
-  caller->services().relay->send({.subscriber = number, .words = {kRelayedRoster, bytes}},
-                                 [this, caller, number, retry](const Result<std::string_view>& text) {
-                                   if (!text.ok()) return retry();
-                                   const Result<ClientCall> call = read_fields<ClientCall>(*text, "a call");
-                                   answer(caller, number, call.ok() ? std::optional(*call) : std::nullopt);
-                                 });
+  roster.caller->services().relay->send({.subscriber = roster.number, .words = {kRelayedRoster, bytes}},
+                                        lifetime_.guard([this, &roster, retry](const Result<std::string_view>& text) {
+                                          if (!text.ok()) return retry();
+                                          const Result<ClientCall> call = read_fields<ClientCall>(*text, "a call");
+                                          answer(roster, call.ok() ? std::optional(*call) : std::nullopt);
+                                        }));
 }
 
-void OwnRosters::answer(const CallerPtr& caller, uint64_t number, const std::optional<ClientCall>& call) {
+void OwnRosters::answer(Roster& roster, const std::optional<ClientCall>& call) {
   ClientReport found;
   bool is_used = false;
   context_.door.visit_sessions_of(context_.loop, [&](Session& each) {
-    if (each.principal().caller() != caller) return;
+    if (each.principal().caller() != roster.caller) return;
     is_used = true;
     if (call) apply_call(*call, each, found);
   });
-  if (is_used) return report(caller, number, found);
-  open_.erase(caller.get());
-  if (caller->account() != nullptr && context_.admin.cluster_version() >= kVersion3)
-    caller->services().relay->send({.subscriber = number, .words = {kRelayedRoster}}, [](const auto&) {});
+  if (is_used) return report(roster, found);
+  if (can_relay(roster))
+    roster.caller->services().relay->send({.subscriber = roster.number, .words = {kRelayedRoster}}, [](const auto&) {});
+  rosters_.erase(roster.caller.get());
 }
 
 // --- In a node -------------------------------------------------------------------------------------------------------

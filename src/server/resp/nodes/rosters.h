@@ -7,11 +7,11 @@
 #include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
 
+#include "base/lifetime.h"
 #include "env/scoped_timer.h"
 #include "server/proxy.h"
 #include "server/relay.h"
@@ -32,12 +32,21 @@ class OwnRosters {
   void open(const CallerPtr& caller);
 
  private:
-  void report(const CallerPtr& caller, uint64_t number, const ClientReport& report);
-  void answer(const CallerPtr& caller, uint64_t number, const std::optional<ClientCall>& call);
+  struct Roster {
+    Roster(env::Loop& loop, CallerPtr of, uint64_t numbered) : caller(std::move(of)), number(numbered), retry(loop) {}
+    const CallerPtr caller;
+    const uint64_t number;
+    env::ScopedTimer retry;
+  };
+
+  bool can_relay(const Roster& roster) const;
+  void report(Roster& roster, const ClientReport& report);
+  void answer(Roster& roster, const std::optional<ClientCall>& call);
 
   SessionContext& context_;
-  std::set<const Caller*> open_;
+  std::map<const Caller*, Roster> rosters_;  // each has either a request or its timer under way
   uint64_t last_number_ = 0;
+  Lifetime lifetime_;
 };
 
 // The end of a node. Belongs to its first loop.

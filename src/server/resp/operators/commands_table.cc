@@ -97,10 +97,14 @@ void command_list(Session& session, Arguments filter) {
     return session.reply_error(kSyntaxError);
   }
   std::vector<std::string_view> names;
-  for (const Command& command : command_table().all()) {
+  const auto consider = [&](const Command& command) {
     const bool wanted = filter.empty() || (by("aclcat") && command.is_in(filter[2])) ||
                         (by("pattern") && glob_match(lower(filter[2].substr(0, kPatternBytesMax)), command.name));
     if (wanted) names.push_back(command.name);
+  };
+  for (const Command& command : command_table().all()) {
+    consider(command);
+    std::ranges::for_each(command.subcommands, consider);
   }
   session.reply([&](Reply& reply) {
     reply.array(names.size());
