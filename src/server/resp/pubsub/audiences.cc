@@ -35,7 +35,7 @@ void DistantAudiences::change(SubscriptionKind kind, std::string_view name, int6
 
 uint64_t DistantAudiences::size_of(SubscriptionKind kind, std::string_view name) const {
   const Sizes& sizes = sizes_[static_cast<size_t>(kind)];
-  const auto found = sizes.find(name);
+  const auto found = sizes.find(absl::string_view(name.data(), name.size()));
   return found == sizes.end() ? 0 : found->second;
 }
 

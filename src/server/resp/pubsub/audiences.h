@@ -1,6 +1,8 @@
 // Subscriptions by kind and name, and a table that counts those of which this node has no subscriber.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <array>
 #include <atomic>
 #include <cstdint>
@@ -49,7 +51,7 @@ class DistantAudiences {
   std::vector<std::string> names(SubscriptionKind kind, std::string_view pattern) const;
 
  private:
-  using Sizes = std::map<std::string, uint64_t, std::less<>>;
+  using Sizes = absl::flat_hash_map<std::string, uint64_t>;
 
   uint64_t size_of(SubscriptionKind kind, std::string_view name) const;
 

@@ -151,7 +151,7 @@ void show_counts(Session& session, Arguments words) {
 size_t publish_everywhere(SessionContext& context, Message message, bool counts_all) {
   if (context.broadcast) context.broadcast(write_fields(message));
   const size_t distant = counts_all ? context.pubsub.distant().count_receivers(message.channel, message.is_sharded) : 0;
-  return distant + context.pubsub.publish(context.loop_number, std::make_shared<const Message>(std::move(message)));
+  return distant + context.pubsub.publish(context.loop_number, std::move(message));
 }
 
 void tell_events_to_older_nodes(SessionContext& context) {

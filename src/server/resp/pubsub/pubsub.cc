@@ -225,6 +225,13 @@ size_t PubSub::publish(size_t loop, MessagePtr message) {
   return count;
 }
 
+size_t PubSub::publish(size_t loop, Message&& message) {
+  if (parts_.size() != 1 || parts_[loop]->waiting_bytes != 0)
+    return publish(loop, std::make_shared<const Message>(std::move(message)));
+  ++messages_;
+  return deliver(*parts_[loop], message);
+}
+
 void PubSub::publish_soon(const MessagePtr& message) {
   ++messages_;
   const std::vector<size_t> counts = count_by_loop(*message, true);

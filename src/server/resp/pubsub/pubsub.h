@@ -96,6 +96,8 @@ class PubSub {
   // it before this returns, unless earlier messages wait; others get it soon. A loop that has too many messages to pass
   // on already does not get this one.
   size_t publish(size_t loop, MessagePtr message);
+  // The same. It allocates nothing if the message need not wait.
+  size_t publish(size_t loop, Message&& message);
   // The same without the count. It matches no pattern, so it is quick however many there are.
   void publish_soon(const MessagePtr& message);
   // Calls `done` on `loop` when all messages that were published there before have reached their subscribers.
