@@ -317,7 +317,8 @@ def another_hash_walk(theirs, ours):
 
 
 def another_id(theirs, ours):
-    """Each server numbers its own connections, and FluxKV has no passwords, so none can be wrong."""
+    """Each server numbers its own connections and names its own release. FluxKV has no passwords, so none is wrong."""
+    theirs = re.sub(rb"(version\r\n)\$\d+\r\n[\d.]+", rb"\1$5\r\n7.4.0", theirs)
     if theirs.startswith(b"-WRONGPASS "):
         return ours.startswith(b"-ERR AUTH <password> called without any password configured ")
     return re.sub(rb"(id\r\n):\d+", rb"\1", theirs) == re.sub(rb"(id\r\n):\d+", rb"\1", ours)

@@ -49,14 +49,14 @@ std::string client_line(const ClientInfo& client, MonoTime now) {
       "id={} addr={} laddr={} fd=0 name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} multi={} watch={} "
       "qbuf=0 "
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={} oll={} omem=0 tot-mem={} events=r cmd={} user={} "
-      "redir={} resp={} lib-name={} lib-ver={} capa={}",
+      "redir={} resp={} lib-name={} lib-ver={}{}",
       client.id, client.address, client.local_address, client.name, seconds(client.connected),
       seconds(client.last_request), flags.empty() ? "N" : flags,
       client.keyspace == api::kDefaultKeyspaceName ? "0" : client.keyspace, client.subscriptions[0],
       client.subscriptions[1], client.subscriptions[2], client.queued, client.watched, client.unsent_bytes,
       client.pending, client.unsent_bytes, client.last_command.empty() ? "NULL" : client.last_command, client.user,
       client.redirect, client.protocol, client.library_name, client.library_version,
-      client.takes_redirections ? "r" : "");
+      client.takes_redirections ? " capa=r" : "");
 }
 
 std::string_view mode_for(Session& session) {

@@ -508,9 +508,9 @@ TEST_F(SessionTest, client_info_has_the_fields_of_redis) {
   feed("CLIENT INFO\r\n");
   EXPECT_EQ(
       taken(),
-      "$256\r\nid=1 addr=p laddr=l fd=0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=0 qbuf=0 "
+      "$250\r\nid=1 addr=p laddr=l fd=0 name= age=0 idle=0 flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=0 qbuf=0 "
       "qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=client|info "
-      "user=default redir=-1 resp=2 lib-name= lib-ver= capa=\n\r\n");
+      "user=default redir=-1 resp=2 lib-name= lib-ver=\n\r\n");
 }
 
 TEST_F(SessionTest, a_client_that_is_gone_harms_nobody) {
