@@ -160,6 +160,13 @@ class Service final : public UpkeepService {
     return others;
   }
 
+  // A disaster may have taken all trusted replicas. A stopped last voter could not even be compared again.
+  bool is_last_voter_without_source(GroupId group) const {
+    const ctrl::Group* const known = cluster().config->group(group);
+    return known != nullptr && known->voters.size() == 1 && known->voters.contains(self_) &&
+           sources_of(group, true).empty();
+  }
+
   void send(NodeId node, const Call& call, api::CallDone done) {
     if (node == self_) return on_peer_call(self_, write_fields(call), std::move(done));
     const Micros timeout = parts_.shared.options.request_timeout + Millis(1'000);
@@ -200,6 +207,7 @@ class Service final : public UpkeepService {
       // The operator's decision may need this node's vote.
       if (group == kControlGroup && awaits_operator(group)) return pause(task);
       const ctrl::Group* const known = cluster().config->group(group);
+      if (is_last_voter_without_source(group)) return resume(group, known->born), pause(task);
       task = {.stage = Task::Stage::kRepairing,
               .is_waiting = true,
               .born = known != nullptr ? known->born : ConfigNum(),
@@ -233,6 +241,7 @@ class Service final : public UpkeepService {
 
   void ask_for_state(GroupId group, Task& task, const RepairProgress& progress) {
     const std::vector<NodeId> sources = sources_of(group, task.refusals >= kRefusalsOfNewestMax);
+    if (is_last_voter_without_source(group)) task.stage = Task::Stage::kConfirming;
     if (sources.empty()) return pause(task);
     const NodeId source = sources[task.refusals / kTriesOfSource % sources.size()];
     const Index wanted =
