@@ -67,7 +67,9 @@ class CommandClient final : public Actor {
       const Replies replies = connection_.ask_all(batch_of(request));
       const auto lacks_room = [](const RespReply& reply) { return reply.text.starts_with("OOM"); };
       if (is_refusal(replies.back())) stage_.world.say("a refusal in peace: {}", history::to_text(replies.back()));
-      return !is_refusal(replies.back()) ||
+      const bool awaits_finalize = stage_.features.has(Feature::kUpgrade) &&
+                                   replies.back().text.find("needs cluster version") != std::string::npos;
+      return !is_refusal(replies.back()) || awaits_finalize ||
              (stage_.features.has(Feature::kEviction) && std::ranges::any_of(replies, lacks_room));
     });
   }

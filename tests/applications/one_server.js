@@ -1,4 +1,5 @@
 // Usage: node one_server.js PORT. Counts what all connections of one application have, and prints the counts.
+/* global require */
 const http = require('http');
 const {createAdapter} = require('@socket.io/redis-adapter');
 const {Queue, Worker} = require('bullmq');

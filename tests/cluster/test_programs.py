@@ -136,7 +136,7 @@ def test_bad_scripts_write_nothing_and_hold_up_nobody_else():
         for rest, error in (("local s = 'x' while true do s = s .. s end", "bytes of memory"),
                             ("redis.call('setbit', 's', 2^31 + 8, 1) redis.call('bitop', 'not', 'n', 's')", "at most")):
             assert error in (got := error_of(bad.eval, "redis.call('set', 'k', 1) " + rest, 1, "k")), got
-        assert "nonexistent global" in error_of(bad.eval, "os.exit()", 0)
+        assert "attempt to call field 'exit'" in error_of(bad.eval, "os.exit()", 0)
         assert "not allowed" in error_of(bad.eval, "redis.call('shutdown')", 0)
         assert "out of range" in error_of(bad.eval, "redis.call('select', 99) redis.call('set', 'k', 1)", 0)
         assert "over the limit" in error_of(bad.eval, "redis.call('get', ('k'):rep(70000))", 0)
