@@ -354,10 +354,14 @@ class DoorImpl final : public Door, public net::PeerReceiver {
              ReplicationMode durability) {
     Status status = api::decode_one_request(body, here.request);
     api::KeyspaceCursor keyspaces(here.request.keyspace);
+    bool lacks_keyspace = false;  // a gateway may have learnt of it from a node that is further
     const auto is_allowed = [&](const api::Command& command) {
       keyspaces.advance(command);
       if (const auto* const use = std::get_if<api::UseKeyspace>(&command)) {
-        return here.services.admin != nullptr && here.services.admin->keyspace(use->name) == use->keyspace;
+        if (here.services.admin == nullptr) return false;
+        const std::optional<api::KeyspaceRef> known = here.services.admin->keyspace(use->name);
+        lacks_keyspace = !known;
+        return known == use->keyspace;
       }
       const auto* const range = std::get_if<api::DeleteRange>(&command);
       if (range == nullptr) return api::is_for_clients(command);
@@ -365,7 +369,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       return range->start == all.start && range->end == all.end;
     };
     if (status.ok() && !std::ranges::all_of(here.request.commands, is_allowed)) {
-      status = Status(ErrorCode::kInvalidArgument, "the request has a command that is not for clients");
+      status = lacks_keyspace ? Status(ErrorCode::kUnavailable, "this node does not know a keyspace of the request")
+                              : invalid_argument("the request has a command that is not for clients");
     }
     for (const api::Command& command : here.request.commands) {
       const auto* const operation = std::get_if<api::Operation>(&command);
