@@ -61,15 +61,20 @@ class CommandClient final : public Actor {
     for (int i = 0; i < kRequestsInPeace; ++i) insist_on_answer(draw_request());
   }
 
+  // A newer command awaits the end of an upgrade. A new database needs more voters than a topology may have left.
+  bool is_refused_by_rule(const RespReply& reply) const {
+    const auto says = [&](std::string_view words) { return reply.text.find(words) != std::string::npos; };
+    return (stage_.features.has(Feature::kUpgrade) && says("needs cluster version")) ||
+           (stage_.features.has(Feature::kStandbys) && says("does not exist yet"));
+  }
+
   // A full node may refuse for good.
   void insist_on_answer(const Request& request) {
     insist(fmt::format("an answer to '{}'", text_of(request.commands[0])), [&] {
       const Replies replies = connection_.ask_all(batch_of(request));
       const auto lacks_room = [](const RespReply& reply) { return reply.text.starts_with("OOM"); };
       if (is_refusal(replies.back())) stage_.world.say("a refusal in peace: {}", history::to_text(replies.back()));
-      const bool awaits_finalize = stage_.features.has(Feature::kUpgrade) &&
-                                   replies.back().text.find("needs cluster version") != std::string::npos;
-      return !is_refusal(replies.back()) || awaits_finalize ||
+      return !is_refusal(replies.back()) || is_refused_by_rule(replies.back()) ||
              (stage_.features.has(Feature::kEviction) && std::ranges::any_of(replies, lacks_room));
     });
   }
