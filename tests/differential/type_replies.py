@@ -173,7 +173,7 @@ def are_alike(words, theirs, ours):
         return False
     if words[0] in KEY_FIRST and theirs.startswith(ABOUT_THE_KEY + KEY_FIRST[words[0]]) and theirs != ours:
         return ours.startswith(ABOUT_ARGUMENTS)
-    if words[0] in ("ZRANK", "ZREVRANK") and len(words) == 4:  # the place of WITHSCORE
+    if words[0] in ("ZRANK", "ZREVRANK") and len(words) == 4 and theirs.startswith(b"-"):  # the place of WITHSCORE
         return theirs.startswith(b"-ERR wrong number of arguments") and ours == b"-ERR syntax error\r\n"
     return normal_form(words, parse(theirs)[0]) == normal_form(words, parse(ours)[0])
 
