@@ -3,7 +3,7 @@
 //   payload  body | RDB version (2) | CRC-64 of all before (8)
 //   body     type (1) | value | ["FLUX" | the last records of the contents of a stream]
 //
-// Those records need cluster version 3, and the layout of Redis 7.0 has no place for them. Redis and Valkey ignore all
+// The last records need cluster version 3, and Redis 7.0's layout has no place for them. Redis and Valkey ignore all
 // bytes behind a value, so each release since 7.0 restores the stream without them.
 #pragma once
 

@@ -1,4 +1,4 @@
-// What a connection remembers of its blocking commands. A worker waits for the same keys again and again.
+// A connection's memory of its blocking commands. A worker waits for the same keys again and again.
 #pragma once
 
 #include <functional>
@@ -10,7 +10,7 @@
 namespace flux::server {
 
 struct EarlierWaits {
-  // Where its keys were found, so that one request asks for all keys of a group. Only a hint, and empty while all keys
+  // The groups of its keys, so that one request asks for all keys of a group. Only a hint, and empty while all keys
   // are in one group.
   std::map<std::string, GroupId, std::less<>> groups;
   // When it has last told a consumer group that it polls, and a hash of that command.

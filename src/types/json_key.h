@@ -1,4 +1,4 @@
-// What the commands JSON.* share: the document of a key, and their paths. A document is a string.
+// The shared parts of the commands JSON.*: the document of a key, and their paths. A document is a string.
 #pragma once
 
 #include <absl/functional/function_ref.h>

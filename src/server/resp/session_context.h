@@ -114,7 +114,7 @@ class DoorView {
   virtual void visit_sessions(env::Loop& home, Visit visit, env::Task done) = 0;
   // Call it on `loop`. Null unless that loop has a session with this id.
   virtual Session* find_session(env::Loop& /*loop*/, uint64_t /*id*/) { return nullptr; }
-  // Where clients of data connect.
+  // The RESP port, which is not that of --listen-sentinel.
   virtual uint16_t port() const { return 0; }
   // Call it on `loop`. Visits the sessions of that loop, inside the call.
   virtual void visit_sessions_of(env::Loop& /*loop*/, const Visit& /*visit*/) {}

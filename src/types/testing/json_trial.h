@@ -1,4 +1,4 @@
-// What the fuzzer of JSON and the seeded test do with any bytes.
+// The trial of any bytes, for the fuzzer of JSON and the seeded test.
 #pragma once
 
 #include <string_view>

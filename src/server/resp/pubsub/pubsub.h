@@ -81,7 +81,7 @@ class PubSub {
   // One subscription of a gateway stands for all its clients with that name. This counts the further ones.
   // REQUIRES: the subscription exists; take them away before it ends.
   void add_further(SubscriptionKind kind, const std::string& name, int64_t count);
-  // Those further clients, and the subscribers of other nodes.
+  // The further clients of gateways, and the subscribers of other nodes.
   DistantAudiences& distant() { return distant_; }
 
   // Sets what is called, on any loop, when take_changed() has something again. Call it before the loops run.

@@ -72,7 +72,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     Reply reply(out, protocol);
     reply_ = &reply;
     const Command* const called = command_table().find(words);
-    // Of the commands that FluxKV lacks, a script can call only this one in Redis.
+    // MIGRATE is the only command that FluxKV lacks and that a script can call in Redis.
     if (called == nullptr && equals_ignoring_case(words.front(), "migrate"))
       return refuse("FluxKV does not have the command 'migrate'");
     // Redis has this subcommand, and FluxKV does not.
