@@ -92,6 +92,22 @@ TEST_F(ScenarioSteady, an_entry_may_take_longer_than_a_request_may_wait) {
   expect_steady();
 }
 
+TEST_F(ScenarioSteady, nodes_stay_ready_during_a_long_entry) {
+  begin();
+  for (size_t i = 0; i < 3; ++i) nodes->loop(i).step_time = Micros(100);
+  ASSERT_EQ(nodes->cluster_state(0)->routes->group_of(""), kOne);  // the key that a probe reads
+  const auto stored = begin_union(leader);
+  const MonoTime began = nodes->world().now();
+  for (size_t i = 0; !stored->has_value(); i = (i + 1) % 3) {
+    const auto checks = std::make_shared<std::optional<std::vector<api::Check>>>();
+    nodes->in_turn(i, [&] { nodes->node(i).admin(0).readiness([checks](auto all) { *checks = std::move(all); }); });
+    ASSERT_TRUE(nodes->until([&] { return checks->has_value(); }, Millis(1'000)));
+    for (const api::Check& check : **checks) ASSERT_TRUE(check.ok) << check.name << ": " << check.detail;
+    nodes->pass(Millis(100));
+  }
+  EXPECT_GT(nodes->world().now() - began, Millis(6'000));
+}
+
 TEST_F(ScenarioSteady, a_node_without_a_replica_waits_for_a_long_entry) {
   begin(4, [](size_t, node::NodeOptions& options) { options.request_timeout = Millis(1'000); });
   const std::set<NodeId>& voters = nodes->cluster_state(0)->config->group(kOne)->voters;

@@ -175,16 +175,12 @@ class LoopAdminService final : public api::AdminService {
       const bool serves = std::all_of(checks.begin(), checks.end(), [](const api::Check& check) { return check.ok; });
       // A restore reaches the cluster by the same addresses as clients do, so its nodes must not seem unready.
       if (!serves || status.upkeep->restore) return done(std::move(checks));
-      // A linearizable read needs everything that a client depends on. It asks for no value, so its outcome does not
-      // depend on what a user keeps in that key.
-      const std::string_view keys[] = {""};
-      kv_.read({.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
-               [this, checks = std::move(checks), done = std::move(done)](const api::ReadReply& reply) mutable {
-                 checks.push_back({.name = "linearizable_read",
-                                   .ok = reply.status.ok(),
-                                   .detail = reply.status.ok() ? "" : reply.status.to_string()});
-                 reply.status.ok() ? add_caught_up(std::move(checks), std::move(done)) : done(std::move(checks));
-               });
+      check_read(parts_.workers, worker_, kv_,
+                 [this, checks = std::move(checks), done = std::move(done)](const Status& read) mutable {
+                   checks.push_back(
+                       {.name = "linearizable_read", .ok = read.ok(), .detail = read.ok() ? "" : read.to_string()});
+                   read.ok() ? add_caught_up(std::move(checks), std::move(done)) : done(std::move(checks));
+                 });
     });
   }
 

@@ -46,7 +46,40 @@ void ask_replicas(Worker& worker, const std::shared_ptr<Collection>& all) {
   }
 }
 
+constexpr Micros kReadPatience = Millis(250);
+
+using Probe = std::shared_ptr<api::AdminDone>;  // null once it has been answered
+
+void answer(const Probe& probe, const Status& status) {
+  if (*probe != nullptr) std::exchange(*probe, nullptr)(status);
+}
+
+void excuse_if_busy(Workers& workers, env::Loop& home, GroupId group, const Probe& probe) {
+  home.call_after(kReadPatience, [&workers, &home, group, probe] {
+    if (*probe == nullptr) return;
+    for (size_t i = 0; i < workers.size(); ++i) {
+      workers.at(i).loop().post([&worker = workers.at(i), &home, group, probe] {
+        const Replica* const replica = worker.find(group);
+        if (replica == nullptr || !counts_for_commits(*replica)) return;
+        if (replica->has_paused_entry() || !replica->state_machine().locks().empty())
+          home.post([probe] { answer(probe, {}); });
+      });
+    }
+    excuse_if_busy(workers, home, group, probe);
+  });
+}
+
 }  // namespace
+
+void check_read(Workers& workers, Worker& home, api::KvService& kv, api::AdminDone done) {
+  const Probe probe = std::make_shared<api::AdminDone>(std::move(done));
+  // It asks for no value, so its outcome does not depend on what a user keeps in that key.
+  const std::string_view keys[] = {""};
+  kv.read({.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
+          [probe](const api::ReadReply& reply) { answer(probe, reply.status); });
+  if (const auto& routes = home.cluster_state()->routes)
+    excuse_if_busy(workers, home.loop(), routes->group_of(keys[0]), probe);
+}
 
 void check_caught_up(Workers& workers, env::Loop& home, api::ChecksDone done) {
   const auto all =

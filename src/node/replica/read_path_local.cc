@@ -9,6 +9,7 @@ namespace {
 // A confirmation wakes an idle group. It holds for longer than a group takes to become idle again.
 constexpr Micros kConfirmationHolds = Millis(3'000);
 constexpr Micros kCatchUpWait = Millis(2'000);
+constexpr Micros kCatchUpLook = Millis(100);
 
 // A confirmation takes up to two round trips. With this many in each bound, that may be three quarters of the bound.
 constexpr int kRenewalsInBound = 4;
@@ -36,6 +37,8 @@ CopyCount count_copies(const raft::Core& leader, std::span<const raft::PeerStatu
   count.is_enough = count.copies >= wanted.copies && on_standbys >= needed;
   return count;
 }
+
+Status catching_up() { return {ErrorCode::kUnavailable, "this node's replica is catching up"}; }
 
 }  // namespace
 
@@ -78,7 +81,8 @@ bool ReadPath::expects_commit(Index index) {
 
 void ReadPath::renew_confirmation(Millis age_max) {
   const MonoTime now = replica_.clock(host_.loop().precise_now());
-  if (now < std::max(renewed_at_, confirmed_->at) + Micros(age_max) / kRenewalsInBound) return;
+  if (now < std::max(renewed_at_, confirmed_ ? confirmed_->at : MonoTime()) + Micros(age_max) / kRenewalsInBound)
+    return;
   renewed_at_ = now;
   const uint64_t ticket = replica_.new_ticket();
   renewals_.emplace(ticket, now);
@@ -90,23 +94,37 @@ void ReadPath::note_confirmed(Index index, MonoTime asked_at) {
 }
 
 void ReadPath::confirm_caught_up(api::AdminDone done) {
-  const MonoTime now = host_.loop().now();
-  const Status behind(ErrorCode::kUnavailable, "this node's replica is catching up");
-  if (!replica_.running() || replica_.install) return done(replica_.running() ? behind : replica_.halted);
+  if (!replica_.running() || replica_.install) return done(replica_.running() ? catching_up() : replica_.halted);
   const Index applied = state_machine_.applied().index;
   // A leader becomes idle only when every member has all its entries.
-  const bool is_idle = core().idles() && applied >= core().commit_index();
-  if (is_idle || (confirmed_ && confirmed_->index <= applied && now - confirmed_->at < kConfirmationHolds)) {
-    return done({});
-  }
+  if ((core().idles() && applied >= core().commit_index()) || is_confirmed_through(applied)) return done({});
+  const MonoTime until = host_.loop().now() + kCatchUpWait;
+  const auto probe = std::make_shared<api::AdminDone>(std::move(done));
   WaitingRead read(
       {.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
-      [behind, done = std::move(done)](const api::ReadReply& reply) mutable {
-        done(reply.status.ok() ? Status() : behind);
+      [probe](const api::ReadReply& reply) {
+        if (*probe != nullptr) std::exchange(*probe, nullptr)(reply.status.ok() ? Status() : catching_up());
       },
-      now + kCatchUpWait);
+      until);
   read.may_reroute = false;
   submit(std::move(read));
+  look_at_probe(probe, until);
+}
+
+bool ReadPath::is_confirmed_through(Index index) const {
+  return confirmed_ && confirmed_->index <= index && host_.loop().now() - confirmed_->at < kConfirmationHolds;
+}
+
+// A long entry holds up the read of a probe on all replicas at once. If they all were not ready, a load balancer would
+// take every node away, also from the other groups.
+void ReadPath::look_at_probe(std::shared_ptr<api::AdminDone> probe, MonoTime until) {
+  if (*probe == nullptr) return;
+  if (replica_.has_paused_entry && replica_.running()) {
+    if (is_confirmed_through(core().last_index())) return std::exchange(*probe, nullptr)(Status());
+    if (host_.loop().now() >= until) return std::exchange(*probe, nullptr)(catching_up());
+    renew_confirmation(Millis(0));
+  }
+  host_.loop().call_after(kCatchUpLook, lifetime_.guard([this, probe, until] { look_at_probe(probe, until); }));
 }
 
 void ReadPath::watch_copies(WaitingRead read) {
