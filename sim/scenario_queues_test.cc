@@ -67,6 +67,65 @@ TEST(ScenarioQueues, an_offer_that_nobody_uses_goes_to_the_next_waiter) {
   EXPECT_TRUE(nodes.until([&] { return second.outcome.has_value(); }, Millis(1'000)));
 }
 
+TEST(ScenarioQueues, the_first_waiter_gets_the_first_element_although_its_pop_has_the_longest_way) {
+  Nodes nodes(404, 3);
+  const size_t leader = nodes.wait_leader();
+  std::deque<Blocked> waiters;
+  for (size_t i = 0; i < 6; ++i) waiters.emplace_back(nodes, (leader + 1 + i) % 3, Line{"blpop", "q", "0"}, i);
+  nodes.pass(Millis(100));
+  const Index before = nodes.applied(leader);
+  ask_queue(nodes, leader, {"rpush", "q", "0", "1", "2", "3", "4", "5", "6"});
+  EXPECT_EQ(ask_queue(nodes, leader, {"lpop", "q"}), Line{"6"});
+  EXPECT_LE(nodes.applied(leader), before + 5);  // the pops share entries
+  nodes.pass(Millis(100));
+  for (size_t i = 0; i < waiters.size(); ++i)
+    EXPECT_EQ(leaves_of(waiters[i].outcome.value().answer), (Line{"q", std::to_string(i)}));
+}
+
+// Sends the commands at once, in one lane. Their answers arrive in `answers`.
+void send_pipeline(Nodes& nodes, size_t through, const std::vector<Line>& lines, std::vector<Line>& answers) {
+  nodes.in_turn(through, [&] {
+    for (const Line& line : lines) {
+      const types::Parsed parsed = parse_line(line);
+      const api::Command command = parsed.operation();
+      nodes.node(through).kv(0).write({.commands = {&command, 1}, .lane = 1}, [&answers](const api::WriteReply& reply) {
+        answers.push_back(reply.status.ok() ? leaves_of(reply.results.at(0).value) : Line{reply.status.to_string()});
+      });
+    }
+  });
+}
+
+TEST(ScenarioQueues, a_pop_behind_a_push_robs_no_waiter_and_keeps_its_place_in_its_connection) {
+  for (size_t writer = 0; writer < 3; ++writer) {
+    Nodes nodes(405, 3);
+    Blocked waiter(nodes, (nodes.wait_leader() + 1) % 3, {"blpop", "q", "0"}, 1);
+    nodes.pass(Millis(100));
+    std::vector<Line> answers;
+    send_pipeline(nodes, writer, {{"rpush", "q", "a", "b"}, {"lmove", "q", "r", "left", "left"}, {"lpush", "r", "c"}},
+                  answers);
+    ASSERT_TRUE(nodes.until([&] { return answers.size() == 3 && waiter.outcome.has_value(); }, Millis(100)));
+    EXPECT_EQ(leaves_of(waiter.outcome->answer), (Line{"q", "a"}));
+    EXPECT_EQ(ask_queue(nodes, writer, {"lrange", "r", "0", "-1"}), (Line{"c", "b"}));
+  }
+}
+
+TEST(ScenarioQueues, writes_behind_a_silent_waiter_end_in_order_with_or_without_an_election) {
+  for (const bool elects : {false, true}) {
+    Nodes nodes(406, 3);
+    const size_t leader = nodes.wait_leader();
+    Blocked waiter(nodes, (leader + 1) % 3, {"blpop", "q", "0"}, 1);
+    nodes.pass(Millis(100));
+    waiter.call->abandon();
+    std::vector<Line> answers;
+    send_pipeline(nodes, leader, {{"rpush", "q", "a"}, {"rpoplpush", "q", "r"}, {"lpush", "r", "b"}}, answers);
+    nodes.pass(Millis(50));
+    EXPECT_EQ(answers.size(), 1U);
+    if (elects) nodes.make_leader((leader + 2) % 3);
+    ASSERT_TRUE(nodes.until([&] { return answers.size() == 3; }, Millis(1'000)));
+    EXPECT_EQ(ask_queue(nodes, leader, {"lrange", "r", "0", "-1"}), (Line{"b", "a"}));
+  }
+}
+
 TEST(ScenarioQueues, an_element_goes_back_if_its_client_leaves_during_the_pop) {
   Nodes nodes(403, 3);
   const size_t leader = nodes.wait_leader();

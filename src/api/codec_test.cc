@@ -339,6 +339,22 @@ TEST(OwnedRead, a_run_comes_only_from_a_node) {
   EXPECT_FALSE(OwnedRead::decode(bytes.substr(0, bytes.size() - 1), OwnedRead::Sender::kNode).ok());
 }
 
+TEST(RequestCodec, only_a_lone_operation_names_an_offer) {
+  const Command pop = Operation{.number = 28, .keys = "\1q"};
+  std::string bytes;
+  ASSERT_TRUE(append_request(bytes, {.commands = {&pop, 1}, .offer = 7}).ok());
+  DecodedRequest decoded;
+  ASSERT_TRUE(decode_one_request(bytes, decoded).ok());
+  EXPECT_EQ(decoded.view().offer, 7U);
+  EXPECT_EQ(decoded.version, kVersion3);
+  EXPECT_EQ(decoded.commands.size(), 1U);
+
+  bytes.back() = 0;
+  const std::string only_offer("\4\0\0\0\0\1\x28\7", 8), two_offers("\6\0\0\0\0\2\x28\7\x28\7", 10);
+  for (const std::string& bad : {bytes, only_offer, two_offers})
+    EXPECT_EQ(decode_one_request(bad, decoded).code(), ErrorCode::kCorruption) << hex(bad);
+}
+
 TEST(RequestCodec, a_run_is_short_and_has_only_plain_writes) {
   RunEncoder run({});
   const std::string large(RunEncoder::kBytesMax, 'v');

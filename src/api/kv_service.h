@@ -93,6 +93,8 @@ struct WriteRequest {
   // The request is small, and the service may keep it until send_runs(), to join it with the next ones of its lane.
   bool may_join_run = false;
   CrossGroup cross_group = CrossGroup::kDefault;
+  // For the pop of a blocked client: the number that the leader gave its offer (types/await.h). 0: none.
+  uint64_t offer = 0;
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.

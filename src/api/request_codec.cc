@@ -64,6 +64,7 @@ enum class Op : uint8_t {
   kOperation = 37,
   kTxnStep = 38,
   kUseKeyspace = 39,
+  kOffer = 40,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -431,6 +432,8 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       return {};
     case Op::kRun:
       return Status(ErrorCode::kCorruption, "the mark of a run is not its last command");
+    case Op::kOffer:
+      return Status(ErrorCode::kCorruption, "the offer of a request is not its last command");
   }
   return Status(ErrorCode::kUnsupported,
                 fmt::format("operation {} is not known to this version; upgrade this node", op));
@@ -450,9 +453,22 @@ bool fits(const Branches& branches, std::span<const Command> commands) {
   });
 }
 
+bool may_use_offer(std::span<const Command> commands) {
+  return commands.size() == 1 && std::holds_alternative<Operation>(commands.front());
+}
+
 bool is_valid_run(const DecodedRequest& run, uint8_t flags) {
   return (flags & ~(kHasKeyspace | kHasOrigin | kOriginIsBlind)) == 0 && !run.commands.empty() &&
          std::ranges::all_of(run.commands, fits_run);
+}
+
+// The last operation of a request may say something about the others.
+void decode_mark(Decoder& decoder, Op op, uint8_t flags, DecodedRequest& request) {
+  request.is_run = op == Op::kRun;
+  if (!request.is_run) request.offer = decoder.varint();
+  const bool is_valid =
+      request.is_run ? is_valid_run(request, flags) : request.offer != 0 && may_use_offer(request.commands);
+  if (!is_valid) decoder.fail();
 }
 
 // Decodes a request without its size field.
@@ -486,13 +502,14 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
     request.commands = std::vector<Command>();
   request.commands.resize(count);
   request.has_scripts = request.is_run = false;
+  request.offer = 0;
   for (Command& command : request.commands) {
     const uint8_t op = decoder.u8();
     request.version = std::max(request.version, kOperationVersions[op]);
-    if (op == static_cast<uint8_t>(Op::kRun) && &command == &request.commands.back()) {
+    if ((op == static_cast<uint8_t>(Op::kRun) || op == static_cast<uint8_t>(Op::kOffer)) &&
+        &command == &request.commands.back()) {
       request.commands.pop_back();
-      request.is_run = true;
-      if (!is_valid_run(request, flags)) decoder.fail();
+      decode_mark(decoder, static_cast<Op>(op), flags, request);
       break;
     }
     FLUX_RETURN_IF_ERROR(decode_command(decoder, op, command));
@@ -594,7 +611,8 @@ Status append_request(std::string& out, const WriteRequest& request) {
     encoder.varint(request.branches.otherwise);
   }
   if (request.trace) append_trace(encoder, *request.trace);
-  encoder.varint(request.commands.size());
+  const bool has_offer = request.offer != 0 && may_use_offer(request.commands);
+  encoder.varint(request.commands.size() + (has_offer ? 1 : 0));
   Status status;
   for (const Command& command : request.commands) {
     status = check_limits(command);
@@ -615,6 +633,7 @@ Status append_request(std::string& out, const WriteRequest& request) {
     out.resize(start);
     return status;
   }
+  if (has_offer) encoder.u8(static_cast<uint8_t>(Op::kOffer)), encoder.varint(request.offer);
   put_fixed_at(out.data() + start, static_cast<uint32_t>(out.size() - start - kSizeBytes));
   return {};
 }

@@ -10,7 +10,7 @@
 //   keyspace id (varint) | kind (1); absent for the default keyspace
 //   origin   node (4) | number (8)
 //   command  op (1) | fields in the order of the structs in api/command.h: varints, and strings with a varint length
-//            In a run, the last command is op 36 without fields.
+//            In a run, the last command is op 36 without fields. If there is an offer, it is op 40 with its number.
 #pragma once
 
 #include <optional>
@@ -77,6 +77,7 @@ struct DecodedRequest {
   std::optional<TraceContext> trace;
   std::vector<Command> commands;
   std::optional<Origin> origin;
+  uint64_t offer = 0;
   ClusterVersion version;  // the lowest one that has all its operations and flags
 
   WriteRequest view() const {
@@ -85,7 +86,8 @@ struct DecodedRequest {
             .all_or_nothing = all_or_nothing,
             .branches = branches,
             .session = session,
-            .trace = trace};
+            .trace = trace,
+            .offer = offer};
   }
 };
 

@@ -457,11 +457,11 @@ void Reader::read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspac
   outcome.items.push_back({.found = true, .key = {}, .value = outcome.copies.back(), .version = page.through});
 }
 
-Result<types::Supply> Reader::supply(std::string_view encoded_key, const types::Wanted& wanted) {
+Result<types::Supply> Reader::supply(std::string_view encoded_key, const types::Wanted& wanted, WallMillis wall) {
   if (state_.epoch.is_restoring()) return api::loading();
   if (!state_.serves(encoded_key)) return Status(ErrorCode::kWrongShard, "the group does not serve the key");
   FLUX_TRY(const std::optional<Record> record, state_.draft.find(encoded_key));
-  types::Context context{.store = state_.draft, .now = state_.clock()};
+  types::Context context{.store = state_.draft, .now = std::max(state_.clock(), wall)};
   const bool is_live = record && !record->expired_at(state_.clock());
   types::Supply found = types::supply_of(context, encoded_key, is_live ? &*record : nullptr, wanted);
   FLUX_RETURN_IF_ERROR(context.failure);

@@ -54,7 +54,7 @@ class Reader {
                                                 WallMillis wall);
   void prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys);
   LocksMet locks_met_by(const api::ReadRequest& request, WallMillis wall);
-  Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted);
+  Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted, WallMillis wall);
   Result<std::map<KeyspaceId, uint64_t>> counts() const;
 
  private:

@@ -121,8 +121,8 @@ class StateMachine final : private GroupCommands {
 
   WatchedKeys& watched() { return state_.watched; }
   // Returns a key's supply for waiters. kWrongShard if it is not served. REQUIRES: !has_unwritten().
-  Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted) {
-    return reader_.supply(encoded_key, wanted);
+  Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted, WallMillis wall) {
+    return reader_.supply(encoded_key, wanted, wall);
   }
 
   // Returns the next chunk of a shard for its destination. kNotFound: there is no such migration log, or the frozen

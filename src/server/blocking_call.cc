@@ -16,6 +16,7 @@ constexpr Micros kOutagePause = Millis(100);
 // How long a client with an offer waits for its other groups. Less than an offer lasts.
 constexpr Micros kOtherGroupsPatience = Millis(100);
 constexpr Micros kPollPause = Millis(250);
+constexpr size_t kPollsRememberedMax = 64;
 constexpr Millis kBlockedMax = std::chrono::hours(24 * 365 * 100);
 
 bool is_null(std::string_view answer) {
@@ -131,6 +132,7 @@ Status BlockingCall::take_offer(Part& part, const api::ReadReply& reply) {
     if (!offer.last_ids[i].empty()) parsed_.blocking->wanted[part.keys[i]].after = offer.last_ids[i];
   }
   if (offer.key) part.offered = part.keys[std::min<size_t>(*offer.key, part.keys.size() - 1)];
+  part.offer_number = offer.key ? reply.items[0].version.value() : 0;
   if (!is_split_ || reply.position.group == GroupId()) return {};
   for (const size_t key : part.keys) {
     if (std::exchange(groups_[key], reply.position.group) == reply.position.group || client_.earlier == nullptr)
@@ -184,11 +186,9 @@ void BlockingCall::look_at_other_parts() {
 bool BlockingCall::is_poll_due() {
   EarlierWaits* const earlier = client_.earlier;
   if (earlier == nullptr || !parsed_.blocking->arguments_for || !parsed_.writes()) return false;
-  const uint64_t poll = fnv1a(absl::StrJoin(texts_, " "));
-  if (earlier->poll == poll && loop_.now() - earlier->polled < kPollPause) return false;
-  earlier->poll = poll;
-  earlier->polled = loop_.now();
-  return true;
+  std::erase_if(earlier->polls, [this](const auto& each) { return loop_.now() - each.second >= kPollPause; });
+  if (earlier->polls.size() >= kPollsRememberedMax) earlier->polls.clear();
+  return earlier->polls.try_emplace(fnv1a(absl::StrJoin(texts_, " ")), loop_.now()).second;
 }
 
 void BlockingCall::on_nothing() {
@@ -225,8 +225,10 @@ void BlockingCall::run(bool is_joint) {
   const types::Blocking& blocking = *parsed_.blocking;
   const std::vector<size_t> chosen = keys_to_run(is_joint);
   is_joint_ = is_joint && chosen.size() > 1;
+  std::vector<uint64_t> offers;
   for (Part& part : parts_) {
-    if (!part.offered || !std::ranges::binary_search(chosen, *part.offered)) leave(part);
+    part.offered&& std::ranges::binary_search(chosen, *part.offered) ? offers.push_back(part.offer_number)
+                                                                     : leave(part);
   }
   api::Strings keys;
   std::vector<types::Wanted> wanted;
@@ -250,14 +252,17 @@ void BlockingCall::run(bool is_joint) {
                      });
   }
   const api::Command command = operation;
-  kv_->write(
-      {.commands = {&command, 1}, .keyspace = client_.keyspace, .lane = client_.lane, .durability = client_.durability},
-      [self = shared_from_this()](api::WriteReply reply) {
-        if (!reply.status.ok()) return self->on_result({.status = reply.status});
-        api::CommandResult& result = reply.results.front();
-        if (result.code != ErrorCode::kOk) return self->on_result({.status = {result.code, result.value}});
-        self->on_result({.answer = std::move(result.value), .position = reply.position});
-      });
+  kv_->write({.commands = {&command, 1},
+              .keyspace = client_.keyspace,
+              .lane = client_.lane,
+              .durability = client_.durability,
+              .offer = offers.size() == 1 ? offers.front() : 0},
+             [self = shared_from_this()](api::WriteReply reply) {
+               if (!reply.status.ok()) return self->on_result({.status = reply.status});
+               api::CommandResult& result = reply.results.front();
+               if (result.code != ErrorCode::kOk) return self->on_result({.status = {result.code, result.value}});
+               self->on_result({.answer = std::move(result.value), .position = reply.position});
+             });
 }
 
 void BlockingCall::on_result(Outcome outcome) {

@@ -58,6 +58,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
     std::vector<size_t> keys;            // ascending
     bool is_asked = false;               // its leader may have the ticket in the lines of all these keys
     std::optional<size_t> offered = {};  // the key at which the ticket holds an offer
+    uint64_t offer_number = 0;
   };
 
   void ask(Step step);

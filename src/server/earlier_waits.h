@@ -13,9 +13,8 @@ struct EarlierWaits {
   // The groups of its keys, so that one request asks for all keys of a group. Only a hint, and empty while all keys
   // are in one group.
   std::map<std::string, GroupId, std::less<>> groups;
-  // When it has last told a consumer group that it polls, and a hash of that command.
-  MonoTime polled;
-  uint64_t poll = 0;
+  // When it has lately told consumer groups that it polls, by a hash of the command.
+  std::map<uint64_t, MonoTime> polls;
 };
 
 }  // namespace flux::server

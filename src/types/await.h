@@ -18,6 +18,8 @@ struct Wanted {
   // A stream's reader wants entries for this consumer group, or else after this id (stream_id.h). No id: the last one.
   std::optional<std::string> group = {};
   std::optional<std::string> after = {};
+  // A consumer has an `after` only if it also takes entries that have become idle.
+  bool claims() const { return group && after; }
   static void fields(auto& self, auto& io) { io(self.type, self.group, self.after); }
   auto operator<=>(const Wanted&) const = default;
 };
@@ -46,7 +48,7 @@ struct Await {
   static void fields(auto& self, auto& io) { io(self.step, self.ticket, self.wanted, self.count); }
 };
 
-// The answer to it.
+// The answer to it. The version of its api::Item is the number of the offer, which the pop names; 0 if it has none.
 struct Offer {
   std::optional<uint32_t> key;        // the first that has something for this ticket
   std::vector<std::string> last_ids;  // for kBegin: one for each key; empty unless the last id of a stream was wanted

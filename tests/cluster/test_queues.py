@@ -160,6 +160,22 @@ def test_waiters_are_served_in_order_of_arrival():
         assert [reader.reply() for reader in readers] == [[["news", [["1-1", ["f", "v"]]]]]] * len(servers)
 
 
+def test_waiters_come_before_the_commands_behind_a_push():
+    with Cluster() as cluster, Gateway(cluster) as gateway:
+        servers = [gateway, *cluster.nodes]
+        for server in servers:
+            for wait, push, rob in (("BLPOP q 0", "RPUSH q a b c d", "LPOP q"), ("BRPOP q 0", "LPUSH q a b c d", "DEL q"),
+                                    ("BZPOPMIN q 0", "ZADD q 1 a 1 b 1 c 1 d", "ZPOPMIN q")):
+                waiters = []
+                for each in servers:
+                    waiters.append(waiter(each, wait))
+                    assert Client(each.resp)("BLPOP other 0.005") is None
+                writer = Client(server.resp)
+                writer.connection.send_packed_command([f"{push}\r\n{rob}\r\n".encode()])
+                assert writer.reply() == 4 and not writer.reply(), (wait, rob)
+                assert [last_word(each.reply()) for each in waiters] == list("abcd"), wait
+
+
 def test_a_waiter_with_a_count_is_not_overtaken():
     with Cluster() as cluster:
         first = waiter(cluster.follower(), "BLMPOP 0 1 queue LEFT COUNT 3")
@@ -253,6 +269,14 @@ def test_a_client_waits_for_keys_of_several_groups():
                 writer.send("LPUSH", key, "job")
             assert [writer.reply() for _ in keys] == [1] * len(keys) and client.reply()[1] == "job"
             assert writer("DEL", *keys) == len(keys) - 1, "one wait takes one element"
+
+
+def test_a_wait_for_many_keys_of_one_group_takes_few_requests():
+    with Cluster(1, flags=["--groups", "1"]) as cluster, Gateway(cluster) as gateway:
+        client, keys = Client(gateway.resp), [f"queue{number}" for number in range(200)]
+        before = cluster.metric_sum("fluxkv_wire_requests_total")
+        assert client("BLPOP", *keys, 0.05) is None
+        assert 0 < cluster.metric_sum("fluxkv_wire_requests_total") - before < len(keys)
 
 
 def test_waiters_outlive_a_shard_move_and_a_leader():

@@ -15,7 +15,11 @@ Samples samples_of_version_3() {
   const api::Position position{GroupId(3), Index(4), Version(), ConfigNum(5), 6, Term(7)};
   std::string lineage;
   api::append_lineage(lineage, position, {&position, 1});
+  const api::Command pop = api::Operation{.number = 28, .traits = 5, .keys = "\1q", .arguments = "x"};
+  std::string with_offer;
+  FLUX_CHECK(api::append_request(with_offer, {.commands = {&pop, 1}, .offer = 300}).ok());
   Samples samples = {
+      {"request/offer", with_offer},
       {"lineage/term", lineage},
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
       {"shard/command/22", kv::encode(kv::AddShards{ConfigNum(3), ConfigNum(2), {{ShardId(4), {"a", "b"}}}})},

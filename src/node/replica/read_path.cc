@@ -65,14 +65,14 @@ std::shared_ptr<const api::SharedValues> take_large(std::vector<std::string>& co
 
 }  // namespace
 
-ReadPath::ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, WritePath& writes)
+ReadPath::ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, WaitQueue& waits, WritePath& writes)
     : replica_(replica),
       host_(replica.host()),
       state_machine_(replica.state_machine()),
       ahead_(ahead),
       evictor_(evictor),
       writes_(writes),
-      waits_(host_.loop(), state_machine_, host_.replica_options().election_timeout_max, [this] { replica_.wake(); }),
+      waits_(waits),
       key_feeds_(state_machine_.feeds(), std::bind_front(&WritePath::change_group, &writes_)),
       long_reads_(replica, [this](WaitingRead read, kv::ReadOutcome& outcome, const api::ReadReply& reply) {
         const env::ScopedActivity activity(host_.loop(), {"answering a long read", replica_.id()});
@@ -469,7 +469,10 @@ void ReadPath::end_feed_wait(WaitingRead read) {
 // place before it. That does not hold for keys that are read together: one of them may have changed since.
 void ReadPath::serve_under_locks(WaitingRead read, Version met_at) {
   const api::ReadRequest request = read.view(read_keys_);
-  const kv::LocksMet met = state_machine_.locks_met_by(request, host_.wall_now());
+  kv::LocksMet met = state_machine_.locks_met_by(request, host_.wall_now());
+  const Version oldest_on_keys = met.oldest;
+  // A transaction is acknowledged before all its groups have written. Whoever catches up with a key feed must get it.
+  if (read.feed() != nullptr && read.feed()->keys_only) met.oldest = state_machine_.locks().oldest_version();
   if (met.oldest != Version(UINT64_MAX) && read.consistency != api::Consistency::kStale) {
     const auto* const get = std::get_if<api::GetRequest>(&request.what);
     const bool is_joint =
@@ -487,7 +490,7 @@ void ReadPath::serve_under_locks(WaitingRead read, Version met_at) {
     }
   }
   // The transaction may write with a version below that of the group, which a WATCH or a second round must notice.
-  read_version_max_ = met.oldest;
+  read_version_max_ = oldest_on_keys;
   serve(std::move(read));
   read_version_max_ = Version(UINT64_MAX);
 }

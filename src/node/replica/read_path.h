@@ -5,11 +5,13 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string_view>
 #include <vector>
 
+#include "base/lifetime.h"
 #include "node/replica/key_feed_keeper.h"
 #include "node/replica/long_reads.h"
 #include "node/replica/read_queue.h"
@@ -21,13 +23,14 @@ namespace flux::node {
 class ReadPath {
  public:
   // The references must outlive the path. A read may need a write first, such as the expiry of its key.
-  ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, WritePath& writes);
+  ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, WaitQueue& waits, WritePath& writes);
   ~ReadPath();
   ReadPath(const ReadPath&) = delete;
   ReadPath& operator=(const ReadPath&) = delete;
 
   void submit(WaitingRead read);
   // Reports OK once this replica has applied all that its group had committed a moment ago, or else an error soon.
+  // During a long entry, it suffices that the log has all that.
   void confirm_caught_up(api::AdminDone done);
 
   // --- A round
@@ -126,6 +129,10 @@ class ReadPath {
   // Asks for the next confirmation while the last one still serves reads with this bound.
   void renew_confirmation(Millis age_max);
   void note_confirmed(Index index, MonoTime asked_at);
+  // Whether a recent confirmation lies at or before the index.
+  bool is_confirmed_through(Index index) const;
+  // `probe` is null once it has been answered.
+  void look_at_probe(std::shared_ptr<api::AdminDone> probe, MonoTime until);
   void watch_copies(WaitingRead read);
   // Goes on with the watching reads whose wait is over.
   void look_at_watching();
@@ -151,7 +158,7 @@ class ReadPath {
   bool is_moving_clock_ = false;
   MonoTime move_clock_not_before_;        // for an idle feed
   Version read_version_max_{UINT64_MAX};  // while a read is served: the version of the oldest lock on its keys
-  WaitQueue waits_;
+  WaitQueue& waits_;
   KeyFeedKeeper key_feeds_;
   LongReads long_reads_;
 
@@ -160,6 +167,7 @@ class ReadPath {
   size_t served_bytes_ = 0;  // values that answer() has handed out in this round
   std::vector<std::string_view> read_keys_;
   std::vector<WaitingRead> ready_reads_;
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

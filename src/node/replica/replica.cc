@@ -66,7 +66,8 @@ Replica::Replica(ReplicaHost& host, ReplicaContext::Origin origin, wal::Wal& wal
                .committed = committed_,
                .ahead = ahead_,
                .leadership = leadership_,
-               .evictor = evictor_},
+               .evictor = evictor_,
+               .waits = waits_},
               {.submit = std::bind_front(&ReadPath::submit, &reads_),
                .retry_pending = std::bind_front(&ReadPath::retry_pending, &reads_)}),
       sweeper_(
@@ -346,7 +347,7 @@ void Replica::answer() {
 
 bool Replica::more_to_do() const {
   return running() && (core().has_update() || (!committed_.empty() && !context_.install && !committed_.engine_wait()) ||
-                       writes_.may_propose_next() || reads_.may_confirm());
+                       writes_.may_propose_next() || writes_.may_retry_deferred() || reads_.may_confirm());
 }
 
 // --- Changes of state ------------------------------------------------------------------------------------------------

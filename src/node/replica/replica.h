@@ -193,8 +193,9 @@ class Replica {
   ApplyQueue committed_{context_, ahead_};
   Leadership leadership_{context_, log_, committed_, ahead_};
   Evictor evictor_;
+  WaitQueue waits_{context_};
   WritePath writes_;
-  ReadPath reads_{context_, ahead_, evictor_, writes_};
+  ReadPath reads_{context_, ahead_, evictor_, waits_, writes_};
   ExpirySweeper sweeper_;
   ShardRates shard_rates_;
 

@@ -9,16 +9,19 @@ namespace {
 
 constexpr Micros kWaitTick = Millis(100);
 
-void send_offer(api::ReadDone& done, const types::Offer& offer, GroupId group) {
+void send_offer(api::ReadDone& done, const types::Offer& offer, uint64_t number, GroupId group) {
   const std::string bytes = write_fields(offer);
-  const api::Item item{.found = true, .value = bytes};
+  const api::Item item{.found = true, .value = bytes, .version = Version(number)};
   done({.items = {&item, 1}, .position = {.group = group}});
 }
 
 }  // namespace
 
-WaitQueue::WaitQueue(env::Loop& loop, kv::StateMachine& state_machine, Micros offer_time, std::function<void()> wake)
-    : loop_(loop), state_machine_(state_machine), offer_time_(offer_time), wake_(std::move(wake)) {}
+WaitQueue::WaitQueue(ReplicaContext& replica)
+    : replica_(replica),
+      loop_(replica.host().loop()),
+      state_machine_(replica.state_machine()),
+      offer_time_(replica.host().replica_options().election_timeout_max) {}
 
 Status WaitQueue::take(WaitingRead& read, GroupId group) {
   using enum types::Await::Step;
@@ -34,10 +37,11 @@ Status WaitQueue::take(WaitingRead& read, GroupId group) {
   for (size_t i = 0; i < get.keys.size(); ++i) {
     keys.push_back(api::encoded_key(request.keyspace, get.keys[i]));
     if (await->step == kLeave) continue;
-    FLUX_TRY(supplies.emplace_back(), state_machine_.supply(keys.back(), await->wanted[i]));
+    FLUX_TRY(supplies.emplace_back(), supply_of(keys.back(), await->wanted[i]));
   }
   serve_changed();  // earlier clients come first
   types::Offer offer;
+  uint64_t offer_number = 0;
   std::vector<Line*> lines;
   std::vector<size_t> freed;  // the keys at which the ticket has given up an offer
   for (size_t i = 0; i < keys.size(); ++i) {
@@ -53,7 +57,10 @@ Status WaitQueue::take(WaitingRead& read, GroupId group) {
     if (await->step == kWait) lines.push_back(line);
     if (line->offers.contains(await->ticket)) freed.push_back(i);
     withdraw(*line, await->ticket);
-    if (!offer.key && try_offer(keys[i], *line, *await, supply)) offer.key = static_cast<uint32_t>(i);
+    if (!offer.key && try_offer(keys[i], *line, *await, supply)) {
+      offer.key = static_cast<uint32_t>(i);
+      offer_number = number_of(*line, await->ticket);
+    }
     if (line->waiting.empty()) used_.emplace_back(keys[i], await->wanted[i]);
   }
   for (const size_t i : freed) serve(keys[i], await->wanted[i], line_of(keys[i], await->wanted[i]));
@@ -67,45 +74,61 @@ Status WaitQueue::take(WaitingRead& read, GroupId group) {
   erase_empty_lines();
   if (!empty() && !std::exchange(is_ticking_, true)) timer_.start(kWaitTick, [this] { tick(); });
   send_answers();
-  if (!waits) send_offer(read.done, offer, group);
+  if (!waits) send_offer(read.done, offer, offer_number, group);
   return {};
+}
+
+Result<types::Supply> WaitQueue::supply_of(const std::string& key, const types::Wanted& wanted) {
+  return state_machine_.supply(key, wanted, wanted.claims() ? replica_.host().wall_now() : WallMillis());
 }
 
 WaitQueue::Line& WaitQueue::line_of(const std::string& key, const types::Wanted& wanted) {
   const auto [lines, is_new] = keys_.try_emplace(key);
   if (is_new) state_machine_.watched().watch(key);
-  return lines->second[wanted];
+  if (wanted.claims()) claimed_.insert(key);
+  return lines->second.lines[wanted];
 }
 
 WaitQueue::Line* WaitQueue::find_line(const std::string& key, const types::Wanted& wanted) {
   const auto lines = keys_.find(key);
   if (lines == keys_.end()) return nullptr;
-  const auto line = lines->second.find(wanted);
-  return line != lines->second.end() ? &line->second : nullptr;
+  const auto line = lines->second.lines.find(wanted);
+  return line != lines->second.lines.end() ? &line->second : nullptr;
 }
 
 void WaitQueue::withdraw(Line& line, types::Ticket ticket) {
-  if (const auto offer = line.offers.extract(ticket)) line.held -= offer.mapped().elements;
+  if (const auto offer = line.offers.extract(ticket)) end_offer(line, offer.mapped());
   if (const auto own = line.waiting.find(ticket); own != line.waiting.end()) dismiss(own->second, nullptr);
+}
+
+void WaitQueue::end_offer(Line& line, const Held& offer) {
+  settle(offer.number);
+  offers_.erase(offer.number);
+  line.held -= offer.elements;
 }
 
 bool WaitQueue::try_offer(const std::string& key, Line& line, const types::Await& await, uint64_t supply) {
   if (supply <= line.held) return false;
   if (supply == types::Supply::kForAll) return true;
   Held& offer = line.offers[await.ticket];
-  line.held -= offer.elements;
-  offer = {.until = loop_.now() + offer_time_, .elements = std::clamp<uint64_t>(await.count, 1, supply - line.held)};
+  end_offer(line, offer);
+  offer = {.until = loop_.now() + offer_time_,
+           .elements = std::clamp<uint64_t>(await.count, 1, supply - line.held),
+           .number = ++last_offer_};
   line.held += offer.elements;
+  offers_.emplace(offer.number, &line);
+  if (await.step != types::Await::Step::kBegin) line.owed.insert(offer.number);
   lapses_.push_back({.at = loop_.now() + offer_time_, .key = key});
   return true;
 }
 
 void WaitQueue::serve_changed() {
   if (!state_machine_.watched().has_changed()) return;
+  ++progress_;
   for (const std::string& key : state_machine_.watched().take_changed()) {
     const auto lines = keys_.find(key);
     if (lines == keys_.end()) continue;
-    for (auto& [wanted, line] : lines->second) serve(key, wanted, line);
+    for (auto& [wanted, line] : lines->second.lines) serve(key, wanted, line);
   }
   erase_empty_lines();
   send_answers();
@@ -113,7 +136,7 @@ void WaitQueue::serve_changed() {
 
 void WaitQueue::serve(const std::string& key, const types::Wanted& wanted, Line& line) {
   if (line.waiting.empty()) return;
-  const Result<types::Supply> supply = state_machine_.supply(key, wanted);
+  const Result<types::Supply> supply = supply_of(key, wanted);
   while (!line.waiting.empty()) {
     const uint64_t number = line.waiting.begin()->second;
     if (!supply.ok()) {
@@ -126,8 +149,7 @@ void WaitQueue::serve(const std::string& key, const types::Wanted& wanted, Line&
     for (size_t i = 0;; ++i) {
       Line& own = *waiter.lines[i];
       if (own.waiting.empty() || own.waiting.begin()->second != number) continue;
-      const Result<types::Supply> has =
-          &own == &line ? supply : state_machine_.supply(waiter.keys[i], waiter.await.wanted[i]);
+      const Result<types::Supply> has = &own == &line ? supply : supply_of(waiter.keys[i], waiter.await.wanted[i]);
       if (!has.ok() || !try_offer(waiter.keys[i], own, waiter.await, has->waiters)) continue;
       dismiss(number, &own);
       break;
@@ -139,17 +161,19 @@ void WaitQueue::erase_empty_lines() {
   for (const auto& [key, wanted] : std::exchange(used_, {})) {
     const auto lines = keys_.find(key);
     if (lines == keys_.end()) continue;
-    const auto line = lines->second.find(wanted);
-    if (line != lines->second.end() && line->second.waiting.empty() && line->second.offers.empty())
-      lines->second.erase(line);
-    if (!lines->second.empty()) continue;
+    const auto line = lines->second.lines.find(wanted);
+    if (line != lines->second.lines.end() && line->second.waiting.empty() && line->second.offers.empty())
+      lines->second.lines.erase(line);
+    if (!lines->second.lines.empty()) continue;
     keys_.erase(lines);
+    claimed_.erase(key);
     state_machine_.watched().unwatch(key);
   }
 }
 
 void WaitQueue::dismiss(uint64_t number, const Line* offered) {
   Waiter waiter = std::move(waiters_.extract(number).mapped());
+  const uint64_t offer_number = offered != nullptr ? number_of(*offered, waiter.await.ticket) : 0;
   types::Offer offer;
   for (size_t i = 0; i < waiter.keys.size(); ++i) {
     Line& line = *waiter.lines[i];
@@ -157,19 +181,27 @@ void WaitQueue::dismiss(uint64_t number, const Line* offered) {
     if (&line == offered && !offer.key) offer.key = static_cast<uint32_t>(i);
     if (line.waiting.empty()) used_.emplace_back(waiter.keys[i], waiter.await.wanted[i]);
   }
-  answers_.emplace_back(std::move(waiter.done), std::move(offer));
+  answers_.push_back({std::move(waiter.done), std::move(offer), offer_number});
+}
+
+uint64_t WaitQueue::number_of(const Line& line, types::Ticket ticket) const {
+  const auto offer = line.offers.find(ticket);
+  return offer != line.offers.end() && state_machine_.cluster_version() >= kVersion3 ? offer->second.number : 0;
 }
 
 void WaitQueue::dismiss_all() {
   while (!waiters_.empty()) dismiss(waiters_.begin()->first, nullptr);
   for (const auto& [key, lines] : std::exchange(keys_, {})) state_machine_.watched().unwatch(key);
+  claimed_.clear();
+  offers_.clear();
+  ++progress_;
   lapses_.clear();
   used_.clear();
   send_answers();
 }
 
 void WaitQueue::send_answers() {
-  for (auto& [done, offer] : std::exchange(answers_, {})) send_offer(done, offer, GroupId());
+  for (Answer& each : std::exchange(answers_, {})) send_offer(each.done, each.offer, each.number, GroupId());
 }
 
 void WaitQueue::tick() {
@@ -180,19 +212,51 @@ void WaitQueue::tick() {
   for (const std::string& key : due) {
     const auto lines = keys_.find(key);
     if (lines == keys_.end()) continue;
-    for (auto& [wanted, line] : lines->second) {
-      std::erase_if(line.offers, [&](const auto& offer) { return offer.second.until <= now; });
-      line.held = 0;
-      for (const auto& [ticket, offer] : line.offers) line.held += offer.elements;
+    for (auto& [wanted, line] : lines->second.lines) {
+      for (auto offer = line.offers.begin(); offer != line.offers.end();) {
+        const bool has_lapsed = offer->second.until <= now;
+        if (has_lapsed) end_offer(line, offer->second);
+        offer = has_lapsed ? line.offers.erase(offer) : std::next(offer);
+      }
       if (line.offers.empty()) used_.emplace_back(key, wanted);
     }
     state_machine_.watched().touch(key);
   }
   erase_empty_lines();
+  for (const std::string& key : claimed_) state_machine_.watched().touch(key);
   is_ticking_ = !empty();
   is_ticking_ ? timer_.start(kWaitTick, [this] { tick(); }) : lapses_.clear();
-  if (state_machine_.watched().has_changed()) wake_();
+  if (state_machine_.watched().has_changed()) replica_.wake();
   send_answers();
+}
+
+// --- For the gate ----------------------------------------------------------------------------------------------------
+
+WaitQueue::Demand WaitQueue::demand_at(const std::string& key) const {
+  const auto found = keys_.find(key);
+  if (found == keys_.end()) return {};
+  Demand demand{.last_write = found->second.last_write};
+  for (const api::ValueType type : {api::ValueType::kList, api::ValueType::kSortedSet}) {
+    const auto line = found->second.lines.find({.type = type});
+    if (line == found->second.lines.end()) continue;
+    demand.has_waiters = demand.has_waiters || !line->second.waiting.empty();
+    demand.is_owed = demand.is_owed || !line->second.owed.empty();
+  }
+  return demand;
+}
+
+void WaitQueue::note_write(const std::string& key, uint64_t number) {
+  const auto found = keys_.find(key);
+  if (found != keys_.end()) found->second.last_write = number;
+}
+
+bool WaitQueue::must_follow(uint64_t offer) const {
+  const auto line = offers_.find(offer);
+  return line != offers_.end() && !line->second->owed.empty() && *line->second->owed.begin() < offer;
+}
+
+void WaitQueue::settle(uint64_t offer) {
+  if (const auto line = offers_.find(offer); line != offers_.end()) progress_ += line->second->owed.erase(offer);
 }
 
 }  // namespace flux::node

@@ -54,6 +54,7 @@ WritePath::WritePath(const Parts& parts, Reads reads)
       leadership_(parts.leadership),
       evictor_(parts.evictor),
       reads_(std::move(reads)),
+      gate_(state_machine_, parts.waits, queue_, host_.replica_options().election_timeout_max),
       coordinator_(host_, replica_, resolver_,
                    {.submit = [this](WaitingWrite write) { submit(std::move(write), true); },
                     .send_elsewhere = [this](WaitingWrite write) { send_elsewhere(std::move(write)); }}),
@@ -112,7 +113,8 @@ void WritePath::write(const api::WriteRequest& request, api::WriteDone done, con
   begin(waiter);
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
-  if (core().may_propose().ok() && !holds_writes_back() && !queue_.has_pending() && !needs_check) {
+  if (core().may_propose().ok() && !holds_writes_back() && !queue_.has_pending() && !needs_check &&
+      (gate_.is_open() || gate_.lets_pass(request, waiter, host_.loop().now()))) {
     waiter.work = estimate_work(request.keyspace, request.commands, false);
     if (Status status = gather(request, waiter); !status.ok()) return refuse(std::move(waiter), status);
     return replica_.wake();
@@ -188,8 +190,10 @@ void WritePath::route(WaitingWrite write) {
   if (core().may_propose().ok() && !wait) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
-      if (api::is_txn_step(write.request) && take_step(write)) return;
       const api::DecodedRequest& proposal = state_machine_.proposal();
+      if (!gate_.is_open() && !gate_.lets_pass(proposal.view(), write.waiter, host_.loop().now()))
+        return queue_.add_deferred(std::move(write));
+      if (api::is_txn_step(write.request) && take_step(write)) return;
       write.waiter.work = estimate_work(proposal.keyspace, proposal.commands, proposal.is_run);
       const Status gathered = queue_.gather(write.waiter, [&write](std::string& out) {
         out.append(write.request);
@@ -204,6 +208,11 @@ void WritePath::route(WaitingWrite write) {
   const NodeId leader = core().leader();
   if (wait || leader == kNobody || leader == core().id()) return keep_pending(std::move(write));
   forward(std::move(write));
+}
+
+void WritePath::retry_deferred() {
+  for (WaitingWrite& write : gate_.take_deferred()) route(std::move(write));
+  gate_.forget_passed();
 }
 
 bool WritePath::take_step(WaitingWrite& write) {

@@ -14,6 +14,7 @@
 #include "node/replica/leadership.h"
 #include "node/replica/outcomes.h"
 #include "node/replica/script_stage.h"
+#include "node/replica/wait_gate.h"
 #include "node/replica/work_estimate.h"
 #include "node/replica/write_queue.h"
 
@@ -29,6 +30,7 @@ class WritePath {
     const ReadAhead& ahead;
     Leadership& leadership;
     Evictor& evictor;
+    WaitQueue& waits;
   };
   struct Reads {
     std::function<void(WaitingRead)> submit;  // confirms the leader for scripts that only read
@@ -54,7 +56,11 @@ class WritePath {
   // Gives the core the gathered entries that may go now.
   void propose_gathered(MonoTime now) {
     if (queue_.has_latched() && !core().may_propose().ok()) scripts_.abandon();
+    if (may_retry_deferred()) retry_deferred();
     while (may_propose_next() && propose_next(now)) continue;
+  }
+  bool may_retry_deferred() const {
+    return queue_.has_deferred() && (gate_.may_have_opened() || !core().may_propose().ok());
   }
   bool may_propose_next() const {
     if (!queue_.has_gathered()) return false;
@@ -145,6 +151,7 @@ class WritePath {
   Status gather(const api::WriteRequest& request, WriteWaiter& waiter);
   // Gathers, forwards or keeps a write, depending on which node leads.
   void route(WaitingWrite write);
+  void retry_deferred();
   void forward(WaitingWrite write);
   void on_forward_result(Term term, uint64_t number, const Result<std::string_view>& answer);
   // Whether writes of clients must wait, because earlier ones may have to be sent again.
@@ -152,7 +159,8 @@ class WritePath {
   // The same for a new write, which must not overtake those that wait already.
   bool must_wait() const {
     const bool returns_gathered =
-        (queue_.has_gathered() || queue_.has_latched() || coordinator_.count() > 0) && !core().may_propose().ok();
+        (queue_.has_gathered() || queue_.has_latched() || queue_.has_deferred() || coordinator_.count() > 0) &&
+        !core().may_propose().ok();
     return holds_writes_back() || queue_.has_pending() || returns_gathered;
   }
   // Whether the next entry must wait until the memory of earlier copies is known. REQUIRES: there is one.
@@ -197,6 +205,7 @@ class WritePath {
   const Reads reads_;
 
   WriteQueue queue_;
+  WaitGate gate_;
   WorkEstimate work_{state_machine_};
   Outcomes outcomes_;
   std::map<uint64_t, api::AdminDone> config_changes_;  // by ticket

@@ -209,6 +209,7 @@ void WritePath::fail_late_unproposed(MonoTime now, const Status& no_leader) {
   queue_.extend_deadlines(now + host_.replica_options().request_timeout);
   fail(queue_.take_late_pending(now), no_leader);
   scripts_.retry_locked();
+  if (queue_.has_deferred()) retry_deferred();
   if (!has_room_for_next()) {
     fail(queue_.take_late_gathered(now),
          Status(ErrorCode::kOverloaded, "too much was waiting for a quorum, for too long; nothing was done"));

@@ -89,6 +89,22 @@ std::vector<WaitingWrite> WriteQueue::take_latched() {
   return std::exchange(latched_, {});
 }
 
+void WriteQueue::add_deferred(WaitingWrite write) {
+  deferred_bytes_ += api::queued_bytes(write.request.size());
+  deferred_.push_back(std::move(write));
+}
+
+std::vector<WaitingWrite> WriteQueue::take_deferred() {
+  deferred_bytes_ = 0;
+  return std::exchange(deferred_, {});
+}
+
+bool WriteQueue::is_under_way(uint64_t number) {
+  bool is_found = !proposed_.empty();
+  for_each_in_line([&](const WriteWaiter& waiter) { is_found = is_found || waiter.number == number; });
+  return is_found;
+}
+
 // --- Proposed, forwarded, pending ------------------------------------------------------------------------------------
 
 void WriteQueue::add_proposed(uint64_t ticket, ProposedEntry entry) {
@@ -196,6 +212,7 @@ void WriteQueue::put_off_forwarded_transactions(MonoTime now, Micros timeout) {
 }
 
 void WriteQueue::for_each_in_line(absl::FunctionRef<void(WriteWaiter&)> visit) {
+  for (WaitingWrite& write : deferred_) visit(write.waiter);
   for (EntryDraft& draft : gathered_) std::ranges::for_each(draft.waiters, visit);
   for (WaitingWrite& write : latched_) visit(write.waiter);
   appended_.for_each(visit);
@@ -264,6 +281,7 @@ std::vector<WaitingWrite> WriteQueue::take_all_unproposed() {
       all.push_back({.request = std::string(request), .waiter = std::move(waiter)});
     });
   }
+  for (WaitingWrite& write : take_deferred()) all.push_back(std::move(write));
   for (WaitingWrite& write : take_pending()) all.push_back(std::move(write));
   return all;
 }
@@ -271,7 +289,7 @@ std::vector<WaitingWrite> WriteQueue::take_all_unproposed() {
 // --- Checks ----------------------------------------------------------------------------------------------------------
 
 size_t WriteQueue::count() const {
-  size_t count = latched_.size() + appended_.count() + pending_.size() + forwarded_.size();
+  size_t count = deferred_.size() + latched_.size() + appended_.count() + pending_.size() + forwarded_.size();
   for (const EntryDraft& draft : gathered_) count += draft.waiters.size();
   for (const auto& [ticket, entry] : proposed_) count += entry.waiters.size();
   return count;

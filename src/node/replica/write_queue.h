@@ -1,5 +1,6 @@
 // The writes that wait in a replica, from their arrival until they are answered. Each is in one stage at a time:
 //
+//   deferred    behind blocked clients, before it is gathered (wait_gate.h)
 //   gathered    part of an entry that is not proposed yet: the turn goes on, or too much is uncommitted
 //   latched     taken out of that entry until a slow script has ended, or a lock is released (script_stage.h)
 //   proposed    given to the consensus core, which has not said yet whether it appended the entry
@@ -55,6 +56,12 @@ class WriteQueue {
   bool has_latched() const { return !latched_.empty(); }
   std::vector<WaitingWrite> take_latched();
   void gather_latched() { gather_first(take_latched()); }
+
+  void add_deferred(WaitingWrite write);
+  bool has_deferred() const { return !deferred_.empty(); }
+  std::vector<WaitingWrite> take_deferred();
+  // Whether a write was gathered here, and is not applied yet. O(n).
+  bool is_under_way(uint64_t number);
 
   // `ticket` is that of the proposal.
   void add_proposed(uint64_t ticket, ProposedEntry entry);
@@ -114,8 +121,8 @@ class WriteQueue {
   // Takes all other writes, each with its request.
   std::vector<WaitingWrite> take_all_unproposed();
 
-  // The api::queued_bytes() of requests that are gathered, latched or pending.
-  size_t bytes() const { return gathered_bytes_ + latched_bytes_ + pending_bytes_; }
+  // The api::queued_bytes() of requests that are deferred, gathered, latched or pending.
+  size_t bytes() const { return deferred_bytes_ + gathered_bytes_ + latched_bytes_ + pending_bytes_; }
   // Requests that wait. O(n).
   size_t count() const;
   void check_invariants() const;
@@ -124,6 +131,8 @@ class WriteQueue {
   // Visits the writes that wait for the log or for the leader.
   void for_each_in_line(absl::FunctionRef<void(WriteWaiter&)> visit);
 
+  std::vector<WaitingWrite> deferred_;
+  size_t deferred_bytes_ = 0;
   std::deque<EntryDraft> gathered_;
   size_t gathered_bytes_ = 0;  // Invariant: the sum over the waiters of gathered_
   size_t last_writes_ = 0;     // of the newest entry; the next one is likely to have as many
