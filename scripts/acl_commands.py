@@ -9,6 +9,7 @@ import redis
 
 # The commands that Redis 7.0 does not have: name, categories, what they do with keys.
 OWN = [
+    *[(f"client|{name}", ["slow", "connection"], 0) for name in ("capa", "no-touch", "scope", "setinfo")],
     ("commandlog", ["slow"], 0),
     ("commandlog|help", ["slow"], 0),
     *[(f"commandlog|{name}", ["admin", "slow", "dangerous"], 0) for name in ("get", "len", "reset")],
@@ -31,13 +32,13 @@ OWN = [
     ("hgetex", ["write", "hash", "fast"], 3),
     *[(f"json.{name}", ["read", "string", "slow"], 1)
       for name in ("arrindex", "arrlen", "debug|memory", "get", "mget", "objkeys", "objlen", "resp", "strlen", "type")],
-    *[(f"json.{name}", ["write", "string", "slow"], 2) for name in ("clear", "del", "forget", "merge", "mset", "set")],
     *[(f"json.{name}", ["write", "string", "slow"], 3)
-      for name in ("arrappend", "arrinsert", "arrpop", "arrtrim", "numincrby", "nummultby", "numpowby", "strappend",
-                   "toggle")],
+      for name in ("arrappend", "arrinsert", "arrpop", "arrtrim", "clear", "del", "forget", "merge", "mset",
+                   "numincrby", "nummultby", "numpowby", "set", "strappend", "toggle")],
     ("json.debug", ["slow"], 0),
     ("json.debug|help", ["string", "slow"], 0),
     ("msetex", ["write", "string", "slow"], 2),
+    ("script|show", ["slow", "scripting"], 0),
     ("sentinel", ["slow"], 0),
     *[(f"sentinel|{name}", ["slow", "connection"], 0)
       for name in ("get-master-addr-by-name", "help", "master", "masters", "replicas", "sentinels", "slaves")],
@@ -46,6 +47,8 @@ OWN = [
     ("xcfgset", ["write", "stream", "fast"], 2),
     ("xdelex", ["write", "stream", "fast"], 2),
 ]
+# As acl::kKeyFlags.
+KEY_FLAGS = ["RO", "RW", "OW", "RM", "access", "update", "insert", "delete"]
 
 
 def access(spec: dict) -> int:
@@ -54,9 +57,14 @@ def access(spec: dict) -> int:
     return (1 if b"access" in flags else 0) | (2 if flags & {b"insert", b"delete", b"update"} else 0)
 
 
+def flag_bits(spec: dict) -> int:
+    return sum(1 << place for place, name in enumerate(KEY_FLAGS) if name.encode() in spec[b"flags"])
+
+
 def rows(command: list) -> list:
     name, flags, categories, specs, subcommands = command[0], command[2], command[6], command[8], command[9]
-    keys = [access(dict(zip(spec[::2], spec[1::2]))) for spec in specs] or [0]
+    specs = [dict(zip(spec[::2], spec[1::2])) for spec in specs]
+    keys = [(access(spec), flag_bits(spec)) for spec in specs] or [(0, 0)]
     found = [(name.decode(), [c.decode()[1:] for c in categories], keys[0], keys[-1], b"no_auth" in flags)]
     for each in subcommands:
         found += rows(each)
@@ -67,7 +75,7 @@ def main() -> None:
     server = redis.Redis(port=int(sys.argv[1]))
     server.response_callbacks.clear()
     names = [name.decode() for name in server.execute_command("ACL", "CAT")]
-    table = [(name, categories, keys, keys, False) for name, categories, keys in OWN]
+    table = [(name, categories, (keys, 0), (keys, 0), False) for name, categories, keys in OWN]
     for command in server.execute_command("COMMAND"):
         table += rows(command)
     print("// Made by scripts/acl_commands.py from the answers of a redis-server 7.0.")
@@ -78,7 +86,8 @@ def main() -> None:
     print("constexpr Command kCommands[] = {")
     for name, categories, first, other, public in sorted(table):
         bits = sum(1 << names.index(each) for each in categories)
-        print(f'    {{"{name}", {bits:#x}, {first}, {other}, {str(public).lower()}}},')
+        print(f'    {{"{name}", {bits:#x}, {first[0]}, {other[0]}, {str(public).lower()}, '
+              f'{first[1]:#x}, {other[1]:#x}}},')
     print("};")
 
 

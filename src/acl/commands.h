@@ -19,7 +19,13 @@ struct Command {
   uint8_t first_key;      // kReads, kWrites or both
   uint8_t other_keys;
   bool is_free;  // needs neither a login nor a permission, such as AUTH
+  // A bit for each of kKeyFlags, from the lowest; none if Redis 7.0 lacks the command.
+  uint8_t first_key_flags;
+  uint8_t other_key_flags;
 };
+
+// The words of COMMAND GETKEYSANDFLAGS.
+inline constexpr std::string_view kKeyFlags[] = {"RO", "RW", "OW", "RM", "access", "update", "insert", "delete"};
 
 // The place of a command in commands().
 using CommandId = uint16_t;

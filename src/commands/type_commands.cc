@@ -68,6 +68,12 @@ void write_answer_of(Reply& reply, int64_t number, std::string_view answer) {
   write_answer(reply, reshaped ? std::string_view(*reshaped) : answer);
 }
 
+// What a command does at any path but the root tells about the document.
+uint8_t access_of_json_write(Arguments arguments) {
+  const bool is_at_root = arguments.size() < 3 || arguments[2] == "$" || arguments[2] == ".";
+  return is_at_root ? acl::kWrites : acl::kReads | acl::kWrites;
+}
+
 }  // namespace
 
 void call_row(Call& call, const types::Row& row, Arguments arguments) {
@@ -118,6 +124,7 @@ void add_type_commands(Rows& rows) {
                  row.memory == types::kReads ? kReadsValues : kWritesKeys, cmd_of_row, row.summary,
                  {.only_frees = row.memory == types::kFrees});
     command.row = &oldest;
+    if (row.name == "json.set" || row.name == "json.del") command.access = access_of_json_write;
     command.has_movable_keys = row.keys.are_movable;
   }
 }

@@ -4,6 +4,7 @@ import time
 
 from backups import Repository
 from cluster import Cluster, http, wait_for
+from gateway import Gateway
 from test_command_doors import Resp
 from test_queues import Client
 from upgrade.fixtures import open_fixture
@@ -82,6 +83,18 @@ def test_events_name_the_command_and_rules_see_only_keys():
             assert "NoPermission" in clerk(line), line
 
 
+def test_a_user_who_may_only_write_cannot_ask_a_document_by_paths():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway:
+        assert Client(cluster.nodes[0].resp)("ACL SETUSER blind on nopass %W~* +@all") == "OK"
+        for server in cluster.nodes[0], gateway:
+            blind = Client(server.resp)
+            assert blind("AUTH blind any") == blind('JSON.SET d $ {"a":1}') == "OK"
+            for line in ("JSON.SET d $[?(@==1)] 1 XX", "JSON.DEL d $.b", "JSON.CLEAR d $.b", "JSON.FORGET d $.b",
+                         "JSON.MERGE d $.a 1", "JSON.MSET d $.a 1"):
+                assert "NoPermission" in blind(line), line
+            assert blind("JSON.DEL d") == 1
+
+
 def test_other_clients_are_served_during_a_costly_path():
     with Cluster(1) as cluster:
         client, other = Client(cluster.nodes[0].resp), Client(cluster.nodes[0].resp)
@@ -119,7 +132,8 @@ def test_an_index_follows_each_change_and_outlives_restarts_and_a_restore():
         assert client("FT.CREATE u ON JSON SCHEMA $.n AS n NUMERIC UNIQUE INDEXMISSING") == "OK"
         assert "unique" in client("JSON.SET b $.n 0") and client("JSON.SET c $ {}") == "OK" and client("DEL c") == 1
         assert "cannot be empty" in client("FT.CREATE j SCHEMA n NUMERIC INDEXEMPTY")
-        assert json.loads(http("GET", node.http, "/indexes")[1])["indexes"][0]["fields"][0]["index_empty"]
+        fields = json.loads(http("GET", node.http, "/indexes")[1])["indexes"][0]["fields"]
+        assert [(field["index_empty"], field["index_missing"]) for field in fields] == [(True, False), (False, True)]
         repository.create(cluster)
         assert client("SAVE") == "OK"
         node.kill()

@@ -36,6 +36,14 @@ acl::CommandId command_of_row(uint16_t number) {
   return row != nullptr ? acl::find_command(row->name) : id<"flux.cluster">();
 }
 
+// The oldest rows of JSON.SET and JSON.DEL take only the root, so they tell nothing about a document.
+uint8_t access_of_row(uint16_t number) {
+  const types::Row* const row = types::find_row(number);
+  const bool is_at_root =
+      row != nullptr && row->version == kVersion2 && (row->name == "json.set" || row->name == "json.del");
+  return is_at_root ? acl::kWrites : acl::Use::kAsListed;
+}
+
 // The command of Redis that shows as much of a key as the query does.
 acl::CommandId command_of(const api::Query& query) {
   switch (query.aspect) {
@@ -254,6 +262,7 @@ Status check_command(Principal& principal, const api::Command& command) {
             FLUX_TRY(const api::Strings keys, api::read_strings(c.keys, api::kCommandsPerRequestMax));
             return principal.check({.command = command_of_row(c.number),
                                     .keys = keys,
+                                    .access = access_of_row(c.number),
                                     .reads_any_key = c.has(api::Operation::kReadsAnyKey)});
           },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },

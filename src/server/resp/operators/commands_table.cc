@@ -133,14 +133,24 @@ void command_docs(Session& session, Arguments names) {
   });
 }
 
-// The flags follow from the rights that the command needs.
+// If Redis has no flags for the command, or its options decide them, they follow from the rights that it needs.
 void write_key_with_flags(Reply& reply, const acl::Use& use, size_t place, bool writes) {
   const acl::Command& rule = acl::commands()[use.command];
   const uint8_t access = use.access != acl::Use::kAsListed ? use.access : place == 0 ? rule.first_key : rule.other_keys;
   const bool reads = (access & acl::kReads) != 0, changes = (access & acl::kWrites) != 0 && writes;
   reply.array(2);
   reply.bulk(use.keys[place]);
-  write_flags(reply, {{"RO", !changes}, {"RW", changes}, {"access", reads}, {"update", changes}});
+  const uint8_t listed = place == 0 ? rule.first_key_flags : rule.other_key_flags;
+  if (listed == 0 || use.access != acl::Use::kAsListed) {
+    const bool overwrites = changes && !reads && listed != 0;
+    return write_flags(
+        reply,
+        {{"RO", !changes}, {"RW", changes && !overwrites}, {"OW", overwrites}, {"access", reads}, {"update", changes}});
+  }
+  reply.set(static_cast<size_t>(std::popcount(listed)));
+  for (size_t i = 0; i < std::size(acl::kKeyFlags); ++i) {
+    if ((listed >> i & 1) != 0) reply.simple(acl::kKeyFlags[i]);
+  }
 }
 
 template <bool with_flags>
