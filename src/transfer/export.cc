@@ -19,6 +19,7 @@
 #include "transfer/libraries.h"
 #include "transfer/mapped_file.h"
 #include "transfer/transfer.h"
+#include "types/stream_contents.h"
 
 namespace flux::transfer {
 namespace {
@@ -83,18 +84,34 @@ Status back_up(const tool::Common& common, backup::Connection& connection, const
   return pause.status();
 }
 
-// Returns the number of keys.
-Result<uint64_t> write_slice(rdb::FileWriter& writer, const backup::Slice& slice, uint64_t database, WallMillis now) {
+// The records of producers are the last ones of a stream.
+bool ends_with_producer(std::string_view contents) {
+  std::string_view last;
+  for (Decoder records(contents); records.ok() && records.remaining() > 0;) last = records.bytes();
+  const Result<types::StreamRecord> record = read_fields<types::StreamRecord>(last, "a record of a stream");
+  return record.ok() && (std::holds_alternative<types::StreamProducing>(*record) ||
+                         std::holds_alternative<types::StreamProduced>(*record));
+}
+
+struct Written {
   uint64_t keys = 0;
+  uint64_t with_producers = 0;  // streams; the file has no place for their producers
+};
+
+Result<Written> write_slice(rdb::FileWriter& writer, const backup::Slice& slice, uint64_t database, WallMillis now) {
+  Written written;
   const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
   for (; it->valid(); it->next()) {
     FLUX_TRY(const kv::Record record, kv::read_record(it->value()));
     if (record.expired_at(now)) continue;
+    bool has_producers = false;
     const auto for_each_piece = [&](rdb::PieceVisitor visit) {
       if (record.is_packed_string()) return visit({.contents = record.value}), Status();
       return kv::export_pieces(
-          *slice.snapshot, it->key(), record, kExportedPieceBytes,
-          [&](std::string_view contents, bool is_last) { return visit({record.type, contents, is_last}); });
+          *slice.snapshot, it->key(), record, kExportedPieceBytes, [&](std::string_view contents, bool is_last) {
+            has_producers = has_producers || (record.type == api::ValueType::kStream && ends_with_producer(contents));
+            return visit({record.type, contents, is_last});
+          });
     };
     const std::string_view key = api::decoded_key(it->key());
     const Status added = writer.add_key(database, key, record.deadline, {record.type, for_each_piece});
@@ -105,10 +122,11 @@ Result<uint64_t> write_slice(rdb::FileWriter& writer, const backup::Slice& slice
                       api::key_text(key)));
     }
     FLUX_RETURN_IF_ERROR(added);
-    ++keys;
+    ++written.keys;
+    written.with_producers += has_producers ? 1 : 0;
   }
   FLUX_RETURN_IF_ERROR(it->status());
-  return keys;
+  return written;
 }
 
 class Export {
@@ -143,7 +161,13 @@ class Export {
                                    human_duration(std::chrono::duration<double>(connection_->now() - began).count()));
     if (database_max_ >= kUsualDatabases)
       text += fmt::format("\nThe server needs the setting 'databases {}'.", database_max_ + 1);
-    tell(common_, "exported", text, {{"keys", keys}, {"bytes", bytes_}, {"as_of_ms", cut.time.value()}});
+    if (with_producers_ > 0) {
+      text += fmt::format("\nThe file lacks the IDMP names and settings of {}: a producer's retry adds a second entry.",
+                          tool::counted(with_producers_, "stream"));
+    }
+    tell(
+        common_, "exported", text,
+        {{"keys", keys}, {"bytes", bytes_}, {"as_of_ms", cut.time.value()}, {"streams_without_idmp", with_producers_}});
     return {};
   }
 
@@ -159,9 +183,10 @@ class Export {
     for (const backup::Slice& slice : replay.slices()) {
       const auto database = chosen_.find(api::keyspace_at(slice.range.start).value_or(api::KeyspaceRef{.id = {}}).id);
       if (database == chosen_.end()) continue;
-      FLUX_TRY(const uint64_t written, write_slice(writer, slice, database->second, replay.cut().time));
-      keys += written;
-      if (written > 0) database_max_ = std::max(database_max_, database->second);
+      FLUX_TRY(const Written written, write_slice(writer, slice, database->second, replay.cut().time));
+      keys += written.keys;
+      with_producers_ += written.with_producers;
+      if (written.keys > 0) database_max_ = std::max(database_max_, database->second);
     }
     FLUX_RETURN_IF_ERROR(writer.finish());
     return keys;
@@ -173,6 +198,7 @@ class Export {
   env::PosixFs fs_;
   std::map<KeyspaceId, uint64_t> chosen_;
   uint64_t bytes_ = 0;
+  uint64_t with_producers_ = 0;
   uint64_t database_max_ = 0;
 };
 

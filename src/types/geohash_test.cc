@@ -54,5 +54,17 @@ TEST(Geohash, the_cells_of_an_area_have_all_its_places_once) {
   EXPECT_GT(inside, 50'000);
 }
 
+TEST(Geohash, a_polygon_has_the_same_places_from_each_first_corner) {
+  std::vector<Place> corners = {{0, 0}, {4, 0}, {4, 4}, {0, 4}};
+  for (size_t first = 0; first < corners.size(); ++first) {
+    const Polygon square(corners);
+    double meters = 0;
+    EXPECT_TRUE(square.has({2, 2}, meters)) << first;
+    for (const Place outside : {Place{-1, 2}, Place{5, 2}, Place{2, -1}, Place{2, 5}})
+      EXPECT_FALSE(square.has(outside, meters)) << first;
+    std::ranges::rotate(corners, corners.begin() + 1);
+  }
+}
+
 }  // namespace
 }  // namespace flux::types

@@ -321,14 +321,14 @@ bool Regex::is_in(std::string_view text, Budget& budget) const {
     for (threads.push_back(0); !threads.empty(); ++visits) {
       const size_t place = threads.back();
       threads.pop_back();
-      if (place == program_.size()) return budget.spend(1 + visits / 4);
+      if (place == program_.size()) return budget.spend(1 + visits);
       if (std::exchange(visited_at[place], at) == at) continue;
       const auto [op, argument] = program_[place];
       if (op == Op::kTake) takers.push_back(place);
       if (op == Op::kFork || op == Op::kJump) threads.push_back(place + static_cast<size_t>(argument));
       if (passes(op, text, at)) threads.push_back(place + 1);
     }
-    if (!budget.spend(1 + std::exchange(visits, 0) / 4) || at == text.size()) return false;
+    if (!budget.spend(1 + std::exchange(visits, 0)) || at == text.size()) return false;
     const uint32_t code = take_code(text, at);
     for (const size_t place : takers) {
       const Set& set = sets_[static_cast<size_t>(program_[place].argument)];

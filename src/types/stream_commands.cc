@@ -77,8 +77,23 @@ struct Trim {
       }
     }
   }
+  // Adds the entries of a span that are pending in no group. One walk for each group is cheaper than a search for each
+  // entry, if most are pending.
+  static void add_acknowledged(Stream& stream, const Readers& readers, Span span, std::vector<StreamId>& found) {
+    std::vector<StreamId> ids, pending, rest;
+    stream.visit(span, Direction::kForward, [&](StreamId id, auto) { return ids.push_back(id), true; });
+    for (auto reader = readers.begin(); reader != readers.end() && !ids.empty(); ++reader) {
+      pending.clear(), rest.clear();
+      stream.groups().visit_pending(stream.groups().pending_of({reader->first}, ids.front(), ids.back()), false,
+                                    [&](const StreamPending& each) { return pending.push_back(each.id), true; });
+      std::ranges::set_difference(ids, pending, std::back_inserter(rest));
+      ids.swap(rest);
+    }
+    found.insert(found.end(), ids.begin(), ids.end());
+  }
   // Removes up to `count` entries that all groups have got and acknowledged. Returns their number.
   uint64_t trim_acknowledged(Keys& keys, Stream& stream, uint64_t count) const {
+    constexpr uint64_t kPiece = 256;
     const StreamGroups& groups = stream.groups();
     const Readers readers = readers_of(groups);
     uint64_t end = first_id ? count : stream.size();
@@ -92,12 +107,9 @@ struct Trim {
     }
     unneeded = std::min(unneeded, end);
     std::vector<StreamId> later;
-    const auto look = [&](StreamId id, std::span<const std::string_view>) {
-      const auto is_pending = [&](const auto& reader) { return groups.find_pending(reader.first, id).has_value(); };
-      if (std::ranges::none_of(readers, is_pending)) later.push_back(id);
-      return unneeded + later.size() < count && keys.allows(later.size());
-    };
-    if (unneeded < count) stream.visit(Span::between(unneeded, end), Direction::kForward, look);
+    for (uint64_t at = unneeded; at < end && unneeded + later.size() < count && keys.allows(later.size()); at += kPiece)
+      add_acknowledged(stream, readers, Span::between(at, std::min(end, at + kPiece)), later);
+    later.resize(std::min<uint64_t>(later.size(), count - unneeded));
     stream.trim(unneeded);
     for (const StreamId id : later) stream.trim_entry(id);
     return unneeded + later.size();

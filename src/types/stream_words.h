@@ -110,7 +110,10 @@ inline void see_consumer(Keys& keys, Stream& stream, std::string_view group, std
 // REQUIRES: cluster version 3.
 inline void see_inactive_consumer(Keys& keys, Stream& stream, std::string_view group, std::string_view name) {
   const std::optional<StreamGroups::Times> old = stream.groups().times_of(group, name);
-  if (old && old->seen == keys.time_of_day()) return;
+  // Each change aborts a WATCH of the stream, so a consumer that polls in a loop must not cause one each time.
+  constexpr uint64_t kSeenStepMillis = 100;
+  const uint64_t step = old && old->active != old->seen ? kSeenStepMillis : 1;
+  if (old && old->seen <= keys.time_of_day() && keys.time_of_day() < old->seen + step) return;
   stream.groups().put({group, name, keys.time_of_day()}, old ? old->active : std::nullopt);
   old ? keys.save(stream, "xconsumer", api::kSilentEvent) : keys.save(stream, "xgroup-createconsumer");
 }

@@ -1,5 +1,6 @@
 """Goal: the options of later releases than Redis 7.0 work in a cluster, wait, survive, and need their version."""
 import concurrent.futures
+import tempfile
 import time
 
 import redis
@@ -80,6 +81,18 @@ def test_trimming_regards_the_groups():
         assert (group[b"entries-read"], group[b"lag"]) == (7, 0)
 
 
+def test_trimming_finds_acknowledged_entries_far_behind_pending_ones():
+    with Cluster(1, flags=["--fsync", "no"]) as cluster:
+        call = Client(cluster.nodes[0])
+        for number in range(1, 901):
+            call(f"XADD s {number} f v")
+        for group, acknowledged in (("g", "256 257 300 700 800"), ("h", "256 257 301 700 800")):
+            call(f"XGROUP CREATE s {group} 0"), call(f"XREADGROUP GROUP {group} c STREAMS s >")
+            assert call(f"XACK s {group} {acknowledged}") == 5
+        assert call("XTRIM s MAXLEN 897 ACKED") == 3
+        assert [each for each in (256, 257, 300, 301, 700, 800) if call(f"XRANGE s {each} {each}")] == [300, 301, 800]
+
+
 def test_readers_with_plus_and_claim_wait():
     with Cluster(1, flags=["--groups", "3"]) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
         call = Client(cluster.nodes[0])
@@ -103,7 +116,6 @@ def test_readers_with_plus_and_claim_wait():
         assert claiming.result() == [[b"x", [[b"3-1", [b"f", b"v"], 0, 0]]]]
         call("XACK x g 1-1 2-1"), call("XCLAIM x g d 0 3-1")
         claiming = waiting("XREADGROUP GROUP g e BLOCK 0 CLAIM 1000 STREAMS x >")
-        wait_for("the entry to become idle", lambda: call("SET {x}clock goes-on") and claiming.done())
         assert claiming.result()[0][1][0][0] == b"3-1"
 
 
@@ -118,6 +130,18 @@ def test_a_consumer_that_polls_is_not_idle_but_inactive():
         call("XREADGROUP GROUP g c STREAMS x >")
         (consumer,) = call.facts("XINFO CONSUMERS x g")
         assert consumer[b"inactive"] - consumer[b"idle"] >= 290
+
+
+def test_a_consumer_that_polls_in_a_loop_lets_a_watch_pass():
+    with Cluster(1) as cluster:
+        call, consumer = Client(cluster.nodes[0]), Client(cluster.nodes[0])
+        call("XGROUP CREATE x g $ MKSTREAM")
+
+        def commits():
+            poll = "XREADGROUP GROUP g c STREAMS x >"
+            consumer(poll), call("WATCH x"), time.sleep(0.002), consumer(poll), call("MULTI"), call("SET a 1")
+            return call("EXEC")
+        wait_for("a transaction that no poll aborts", commits)
 
 
 def test_producers_and_times_survive_copies_dumps_and_a_failover():
@@ -135,6 +159,13 @@ def test_producers_and_times_survive_copies_dumps_and_a_failover():
             assert call(f"XADD {key} IDMP p 1 * other value") == first
             assert call(f"XADD {key} IDMPAUTO p * g w f v") == second
             assert call(f"XLEN {key}") == 2
+
+
+def test_an_export_says_that_it_lacks_producers():
+    with Cluster(1) as cluster, tempfile.TemporaryDirectory() as folder:
+        call = Client(cluster.nodes[0])
+        call("XADD plain * f v"), call("XADD x IDMP p 1 * f v")
+        assert "lacks the IDMP names and settings of 1 stream:" in cluster.ctl("export", f"{folder}/dump.rdb")
 
 
 def test_producers_and_times_survive_a_backup():
