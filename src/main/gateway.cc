@@ -150,15 +150,16 @@ Status GatewayProcess::open_doors() {
   const auto shown = [](const char* name, std::string value) {
     return server::resp::Setting{.name = name, .get = [value = std::move(value)] { return value; }, .prepare = nullptr};
   };
-  FLUX_TRY(resp_, server::resp::Door::open(certificates_->door_network("resp"), times_.for_door("resp", services),
-                                           {.listen = *options_.listen_resp,
-                                            .connections_max = connections_max,
-                                            .waiting_bytes = &waiting_bytes_,
-                                            .settings = {shown("port", std::to_string(options_.listen_resp->port)),
-                                                         shown("maxclients", std::to_string(connections_max)),
-                                                         shown("save", ""), shown("appendonly", "yes")},
-                                            .sentinel = {.name = options_.sentinel_name},
-                                            .first_client_id = server::resp::first_client_id_from(system_entropy())}));
+  FLUX_TRY(resp_, server::resp::Door::open(
+                      certificates_->door_network("resp"), times_.for_door("resp", services),
+                      {.listen = *options_.listen_resp,
+                       .connections_max = connections_max,
+                       .waiting_bytes = &waiting_bytes_,
+                       .settings = {shown("port", std::to_string(options_.listen_resp->port)),
+                                    shown("maxclients", std::to_string(connections_max)), shown("save", ""),
+                                    shown("databases", "16"), shown("appendonly", "yes")},
+                       .sentinel = {.name = options_.sentinel_name},
+                       .first_client_id = server::resp::first_client_id_from(system_entropy())}));
   return {};
 }
 

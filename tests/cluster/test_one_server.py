@@ -204,6 +204,13 @@ def test_libraries_that_probe_for_a_cluster_see_one_server():
         assert "cluster support disabled" in wire("CLUSTER", "NODES") and "redis_version:7.0.15" in wire("INFO")
 
 
+def test_the_category_connection_lets_a_library_name_itself():
+    with Cluster(1) as cluster:
+        client = Wire(cluster.nodes[0])
+        assert client("ACL", "SETUSER", "app", "on", "nopass", "+@connection") == client("AUTH", "app", "any") == "OK"
+        assert client("CLIENT", "SETINFO", "LIB-NAME", "rueidis") == client("CLIENT", "NO-TOUCH", "ON") == "OK"
+
+
 def test_a_message_follows_the_invalidations_of_earlier_writes():
     with all_doors(["--groups", "3"]) as (cluster, servers):
         for server in servers[1:4]:
@@ -214,7 +221,28 @@ def test_a_message_follows_the_invalidations_of_earlier_writes():
                 assert reader("GET", key) is None and writer("SET", key, 1) == "OK"
                 assert writer("PUBLISH", "news", key) == 1
                 assert [reader.read(), reader.read()] == [["invalidate", [key]], ["message", "news", key]]
+                keys = [f"{key}:{each}" for each in range(6)]
+                assert reader("MGET", *keys) and writer("MSET", *[word for each in keys for word in (each, 1)]) == "OK"
+                assert writer("PUBLISH", "news", "all") == 1
+                dropped = [each for _, some in iter(reader.read, ["message", "news", "all"]) for each in some]
+                assert sorted(dropped) == keys
             assert reader("UNSUBSCRIBE")
+
+
+def test_a_held_message_leaves_before_the_protocol_changes():
+    with Cluster(1) as cluster:
+        client = Wire(cluster.nodes[0])
+        assert client("HELLO", 3) and client("CLIENT", "TRACKING", "ON") == "OK" and client("SUBSCRIBE", "n")
+        assert client("GET", "a") is None
+        client.socket.sendall(b"PUBLISH n own\r\nHELLO 2\r\n")
+        assert ["message", "n", "own"] in [client.read(), client.read()] and "proto" in client.read()
+
+
+def test_a_broadcast_names_the_keys_of_an_own_write_together():
+    with Cluster(1) as cluster:
+        client = Wire(cluster.nodes[0])
+        assert client("HELLO", 3) and client("CLIENT", "TRACKING", "ON", "BCAST") == "OK"
+        assert client("MSET", "a", 1, "b", 2) == "OK" and client.read() == ["invalidate", ["a", "b"]]
 
 
 def test_the_undeclared_keys_of_a_script_are_tracked():
@@ -278,7 +306,16 @@ def test_databases_are_swapped():
                 assert error in error_of(zero.swapdb, *words)
             zero.execute_command("ACL", "SETUSER", "part", "on", ">x", "~b*", "+@all")
             assert "SWAPDB needs" in error_of(connect(node, username="part", password="x").swapdb, 0, 1)
+            zero.execute_command("ACL", "SETUSER", "part", "~*", "-select", "+select|1")
+            assert "SWAPDB needs" in error_of(connect(node, username="part", password="x").swapdb, 0, 1)
             assert zero.get("both") == b"0"
+
+
+def test_a_node_of_redis_cluster_swaps_no_databases():
+    with Cluster(1, flags=["--resp-cluster", "yes"]) as cluster:
+        ask = Wire(cluster.nodes[0])
+        assert ask("SET", "a", 1) == "OK"
+        assert ask("SWAPDB", 0, 1) == "ERR SWAPDB is not allowed in cluster mode" and ask("GET", "a") == "1"
 
 
 def test_newer_commands_about_the_server_answer():
@@ -288,6 +325,11 @@ def test_newer_commands_about_the_server_answer():
         assert ask("SCRIPT", "SHOW", "0" * 40).startswith("NOSCRIPT") and ask("MODULE", "LIST") == []
         assert ask("SET", "a", 1) and ask("MEMORY", "STATS")[4:6] == ["keys.count", 1]
         assert ask("COMMAND", "GETKEYSANDFLAGS", "GET", "a") == [["a", ["RO", "access"]]]
+        assert ask("COMMAND", "GETKEYSANDFLAGS", "SET", "a", 1) == [["a", ["OW", "update"]]]
+        assert ask("COMMAND", "GETKEYSANDFLAGS", "LMOVE", "a", "b", "LEFT", "LEFT") == [
+            ["a", ["RW", "access", "delete"]], ["b", ["RW", "insert"]]]
+        assert ask("GET", "a") and ask("CONFIG", "RESETSTAT") == "OK" and ask("GET", "a")
+        assert "cmdstat_get:calls=1," in ask("INFO", "commandstats") and "keyspace_hits:1\r" in ask("INFO", "stats")
         assert ask("COMMANDLOG", "GET", 1, "large-reply") == [] and ask("COMMANDLOG", "RESET", "slow") == "OK"
         assert ask("CLUSTER", "REPLICAS", ask("CLUSTER", "MYSHARDID")) == []
         assert ask("REPLICAOF", "NO", "ONE").startswith("ERR REPLICAOF is not supported: Raft")

@@ -132,6 +132,8 @@ static void cmd_hello(Session& session, Arguments arguments) {
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> "
         "option can be used to authenticate the client and select the RESP protocol version at the same time");
   }
+  // Messages that wait for invalidations are in RESP3 already.
+  if (protocol == 2 && session.tracking() != nullptr) session.subscriptions().release_all();
   const auto greet = [&session, protocol, named, name = std::string(name)](Reply& reply) {
     session.settings().protocol = protocol;
     if (named) session.info().name = name.substr(0, kClientNameBytesMax);

@@ -10,6 +10,7 @@
 #include "env/net.h"
 #include "server/loop_services.h"
 #include "server/resp/cluster/sentinel.h"
+#include "server/resp/nodes/client_call.h"
 #include "server/resp/nodes/other_doors.h"
 #include "server/resp/pubsub/key_events.h"
 #include "server/resp/session.h"
@@ -37,9 +38,6 @@ struct DoorOptions {
   uint64_t first_client_id = 0;
   bool hides_cluster = false;  // CLUSTER fails, as on a Redis without cluster support
 };
-
-// For a gateway, which has no number in the cluster: far above the ids of nodes, and below 2^53.
-constexpr uint64_t first_client_id_from(uint64_t entropy) { return (uint64_t{1} << 52) | (entropy >> 13); }
 
 class Door {
  public:

@@ -16,6 +16,7 @@
 #include "base/counter.h"
 #include "server/loop_services.h"
 #include "server/read_level.h"
+#include "server/resp/door_stats.h"
 #include "server/resp/operators/controls.h"
 #include "server/resp/pubsub/pubsub.h"
 #include "server/resp/pubsub/relayed_channels.h"
@@ -75,19 +76,6 @@ struct Setting {
   std::function<std::string()> get;
   // Checks a value and returns the function that applies it. Null: the setting cannot change while the server runs.
   std::function<Result<std::function<void()>>(std::string_view)> prepare;
-};
-
-struct DoorStats {
-  uint64_t connections = 0;  // open now
-  uint64_t connections_accepted = 0;
-  uint64_t connections_refused = 0;
-  uint64_t commands = 0;
-  uint64_t errors = 0;
-  uint64_t protocol_errors = 0;
-  uint64_t subscribers_disconnected = 0;  // by this node: they were too slow, or events were lost
-  PubSubStats pubsub;
-  UsageTotals usage = {};
-  uint64_t blocked_clients = 0;
 };
 
 // The counters of one loop's sessions.

@@ -53,7 +53,9 @@ bool may_swap(Session& session, Arguments databases) {
                               .are_prefixes = true});
   };
   return may_use("keys") && may_use("move") && may_use("rename") &&
-         std::ranges::all_of(databases, [&](std::string_view each) { return session.may_select(each); });
+         std::ranges::all_of(databases, [&](std::string_view each) {
+           return account->user.may({.command = acl::find_command("select"), .first_argument = each});
+         });
 }
 
 void cmd_swapdb(Session& session, Arguments arguments) {

@@ -15,6 +15,9 @@ namespace flux::server::resp {
 
 class Session;
 
+// For a gateway, which has no number in the cluster: far above the ids of nodes, and below 2^53.
+constexpr uint64_t first_client_id_from(uint64_t entropy) { return (uint64_t{1} << 52) | (entropy >> 13); }
+
 // The body of DoorRequest::kClients.
 struct ClientCall {
   enum class Action : uint8_t { kDescribe = 1, kClose = 2, kUnblock = 3, kUnblockWithError = 4 };

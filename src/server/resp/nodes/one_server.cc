@@ -3,6 +3,7 @@
 #include <memory>
 #include <utility>
 
+#include "base/log.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -45,10 +46,15 @@ void OneServer::call_all_clients(env::Loop& home, ClientCall call, ClientsDone d
     });
     const std::string body = write_fields(call);
     for (const NodeId node : doors.nodes()) {
-      doors.ask(node, DoorRequest::kClients, body, [part = parts.add()](const Result<std::string>& answer) mutable {
-        Result<ClientReport> report = answer.ok() ? read_fields<ClientReport>(*answer, "a report") : answer.status();
-        part(report.ok() ? *std::move(report) : ClientReport());
-      });
+      doors.ask(node, DoorRequest::kClients, body,
+                [part = parts.add(), node, action = call.action](const Result<std::string>& answer) mutable {
+                  if (!answer.ok() && action == ClientCall::Action::kClose)
+                    log::warn("node {} has not confirmed CLIENT KILL: {} -> its clients may stay", node,
+                              answer.status().message());
+                  Result<ClientReport> report =
+                      answer.ok() ? read_fields<ClientReport>(*answer, "a report") : answer.status();
+                  part(report.ok() ? *std::move(report) : ClientReport());
+                });
     }
     call_own_clients(call, parts.add());
     parts.end();

@@ -23,6 +23,7 @@ void answer_once(ClientsDone& done, ClientReport report) {
 
 bool is_line_of(const std::string& user, uint64_t id, const std::string& line) {
   const auto is_printable = [](char c) { return static_cast<unsigned char>(c) >= ' '; };
+  if (id < first_client_id_from(0)) return false;  // it would pass for a client of a node
   return line.empty() || (std::ranges::all_of(line, is_printable) && client_field(line, "user") == user &&
                           client_field(line, "id") == std::to_string(id));
 }

@@ -49,6 +49,7 @@ struct Info {
   void line(std::string_view name, const Value& value) {
     text += fmt::format("{}:{}\r\n", name, value);
   }
+  DoorStats counted() const { return context.controls.stats_origin.counted_since(context.door.stats()); }
   std::string setting(std::string_view name) const {
     const auto it = std::find_if(context.settings.begin(), context.settings.end(),
                                  [&](const Setting& each) { return each.name == name; });
@@ -118,7 +119,7 @@ void info_persistence(Info& info) {
 }
 
 void info_stats(Info& info) {
-  const DoorStats stats = info.context.door.stats();
+  const DoorStats stats = info.counted();
   info.line("total_connections_received", stats.connections_accepted);
   info.line("total_commands_processed", stats.commands);
   info.line("rejected_connections", stats.connections_refused);
@@ -185,7 +186,7 @@ void info_cpu(Info& info) {
 }
 
 void info_commandstats(Info& info) {
-  const UsageTotals usage = info.context.door.stats().usage;
+  const UsageTotals usage = info.counted().usage;
   for (size_t i = 0; i < usage.commands.size(); ++i) {
     const CommandUsage<uint64_t>& each = usage.commands[i];
     if (each.calls == 0 && each.rejected == 0) continue;
@@ -397,6 +398,7 @@ void config_set(Session& session, Arguments pairs) {
 
 void config_resetstat(Session& session, Arguments) {
   session.context().controls.errors.clear();
+  session.context().controls.stats_origin.set(session.context().door.stats());
   session.reply_ok();
 }
 
@@ -472,7 +474,7 @@ void add_server_commands(Rows& rows) {
   add_subcommand<config_get>(rows, "config|get", "pattern ...", 1, kMany, kOfConnection,
                              "Returns the settings of this node that match.");
   add_subcommand<config_resetstat>(rows, "config|resetstat", "", 0, 0, kOfConnection,
-                                   "Empties the section errorstats of INFO.");
+                                   "Lets this node's counts of requests in INFO begin anew.");
   add_subcommand<config_set>(rows, "config|set", "(name value) ...", 2, kMany, kOfConnection,
                              "Changes settings of this node, or of the cluster.");
   add_command<cmd_info>(rows, "info", "[section ...]", -1, kNoKeys, kOfConnection.with(InScript::kRuns),

@@ -9,6 +9,7 @@
 
 #include "api/admin_service.h"
 #include "env/loop.h"
+#include "server/resp/door_stats.h"
 #include "server/resp/operators/monitor.h"
 
 namespace flux::server::resp {
@@ -69,6 +70,7 @@ struct Controls {
   ClientPause pause;
   Monitors monitors;
   ErrorCounts errors;
+  StatsOrigin stats_origin;
   std::atomic<bool> is_saving = false;
   std::atomic<bool> has_save_failed = false;
   std::atomic<uint64_t> last_save_millis;

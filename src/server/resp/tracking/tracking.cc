@@ -141,7 +141,15 @@ bool Tracking::on_changes(KeyspaceId keyspace, std::span<const Change> changes) 
 void Tracking::add(uint64_t slot, Invalidation message) {
   if (connection_.has_replied(slot)) return connection_.send_invalidation(std::move(message));
   waiting_bytes_ += bytes_of(message);
-  waiting_.emplace(slot, std::move(message));
+  // Like Redis, a broadcast names all keys of one command in one message.
+  const auto newest = waiting_.rbegin();
+  if (options_.mode == TrackingMode::kBroadcast && newest != waiting_.rend() && newest->first == slot &&
+      !newest->second.keys.empty() && !message.keys.empty()) {
+    waiting_bytes_ -= bytes_of({});
+    std::ranges::move(message.keys, std::back_inserter(newest->second.keys));
+  } else {
+    waiting_.emplace(slot, std::move(message));
+  }
   if (waiting_bytes_ <= kWaitingInvalidationsBytesMax) return;
   // The first message keeps the earliest promise, and the last one covers all reads.
   const uint64_t first = waiting_.begin()->first, last = waiting_.rbegin()->first;
