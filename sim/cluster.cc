@@ -152,6 +152,7 @@ node::NodeOptions Cluster::options_of(size_t i) const {
   options.data_dir = "/data";
   options.listen_peer = options.advertise_peer = address_of(i, Port::kPeer);
   options.advertise["wire"] = address_of(i, Port::kWire).to_string();
+  options.advertise["resp"] = address_of(i, Port::kResp).to_string();
   if (is_upgraded(i)) options.newest_version = kNewestVersion;
   if (knobs_.layered_every != 0 && i % knobs_.layered_every == 0) options.engine = node::EngineKind::kRocksDb;
   if (knobs_.regions != 0)

@@ -29,6 +29,7 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
                      {.listen = address_of(host, Port::kResp),
                       .broadcast = std::bind_front(&node::Node::broadcast, &node),
                       .process = {.check_memory = [&node] { return node.check_memory(); }},
+                      .sentinel = {.node = node.identity().name},
                       .nodes = {.self = node.identity().node,
                                 .others = std::bind_front(&node::Node::other_nodes, &node),
                                 .call = std::bind_front(&node::Node::call_door, &node)}})

@@ -29,6 +29,8 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kCommands, "check: the model judges a reply"},
     {Feature::kCommands, "check: a far deadline is read back"},
     {Feature::kQueues, "check: a queue delivers an element"},
+    {Feature::kQueues, "check: a pop behind a push leaves the element to a waiter"},
+    {Feature::kQueues, "check: a swapped database is read back"},
     {Feature::kIndexes, "check: a search is compared with the keys"},
     {Feature::kEviction, "check: a key is seen to be evicted"},
     {Feature::kUsers, "check: gRPC serves a restricted user"},

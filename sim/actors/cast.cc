@@ -11,7 +11,7 @@ Actors make_actors(Stage& stage, Rng rng) {
       {kGateway, add_gateway},          {kCommands, add_command_clients}, {kQueues, add_queue_clients},
       {kIndexes, add_index_clients},    {kEviction, add_cache_client},    {kUsers, add_restricted_client},
       {kTracking, add_tracking_client}, {kScrub, add_scrubber},           {kDoctor, add_examiner},
-      {kSmallDisks, add_hoarder},       {kCommands, add_deadline_client},
+      {kSmallDisks, add_hoarder},       {kCommands, add_deadline_client}, {kQueues, add_swapper},
   };
   Actors actors;
   for (const auto& [feature, add] : kCast) {

@@ -1,5 +1,6 @@
 // A producer pushes numbers to queues, and blocked consumers take them. Each number that was acknowledged must be
-// delivered once, unless a pop has lost its answer. In peace, a consumer must not sleep beside an element.
+// delivered once, unless a pop has lost its answer. In peace, a consumer must not sleep beside an element,
+// nor be robbed of it.
 #include "actors/cast.h"
 #include "actors/resp_connection.h"
 
@@ -76,6 +77,21 @@ class Producer final : public Actor {
         report(fmt::format("a queue has {}, whose push was refused", element));
     }
     check_wake_up();
+    if (!stage_.features.has(Feature::kUpgrade)) check_barging();
+  }
+
+  // A waiter is in no line while it renews its wait, or while a leader changes. So one attempt may fail.
+  void check_barging() {
+    insist("a waiter's precedence over a pop behind the push", [this] {
+      const std::string key = fmt::format("q:barged:{}", ++pushes_);
+      sleeper_.hang_up();
+      if (!sleeper_.send({{"blpop", key, "5"}})) return false;
+      sleep(Millis(1'000));
+      const RespReply popped = connection_.ask_all({{"rpush", key, "job"}, {"lpop", key}}).back();
+      if (!is_null(popped) || sleeper_.receive(1, Millis(10'000)).front().items.size() != 2) return false;
+      FLUX_PROBE("check: a pop behind a push leaves the element to a waiter");
+      return true;
+    });
   }
 
   void check_wake_up() {

@@ -1,7 +1,7 @@
 // A client with CLIENT TRACKING that caches what it reads, while another connection writes. Each key is soon left
 // alone, so an invalidation that is missing leaves an old value for good. In the end the cache must agree with the
 // store, also after a failover that has lost writes. The writer also announces its writes, and no announcement may find
-// an older copy. At rest, every door must count and list this client.
+// an older copy. At rest, every door must count and list this client, and name the same master.
 #include "actors/cast.h"
 #include "actors/resp_connection.h"
 
@@ -45,9 +45,12 @@ class TrackingClient final : public Actor {
 
   void write(const std::string& key) {
     if (rng_.chance(0.2)) return void(writer_.ask({"del", key}));
-    if (is_error(writer_.ask({"set", key, std::to_string(steps_)}))) return;
-    written_[std::to_string(steps_)] = key;
-    writer_.ask({"publish", "news", std::to_string(steps_)});
+    const std::string value = std::to_string(steps_);
+    if (is_error(writer_.ask(rng_.chance(0.5) ? Words{"set", key, value}
+                                              : Words{"mset", "w:" + value + "+", value, key, value})))
+      return;
+    written_[value] = key;
+    writer_.ask({"publish", "news", value});
   }
 
   void check_announcement(const std::string& step) {
@@ -73,6 +76,19 @@ class TrackingClient final : public Actor {
     }
   }
 
+  void check_sentinels() {
+    insist("the same master from several sentinels", [this] {
+      std::set<std::string> masters;
+      for (int asked = 0; asked < 5; ++asked) {
+        writer_.hang_up();
+        const RespReply master = writer_.ask({"sentinel", "get-master-addr-by-name", "mymaster"});
+        if (master.items.size() != 2) return false;
+        masters.insert(history::to_text(master));
+      }
+      return masters.size() == 1;
+    });
+  }
+
   void audit() override {
     insist("the invalidation of old values in a client's cache", [this] {
       reader_.ask({"ping"});
@@ -82,7 +98,9 @@ class TrackingClient final : public Actor {
       });
       return cache_.empty();
     });
-    if (!stage_.features.has(Feature::kUpgrade)) check_counts();
+    if (stage_.features.has(Feature::kUpgrade)) return;
+    check_counts();
+    if (!stage_.features.has(Feature::kGateway)) check_sentinels();  // a gateway names itself
   }
 
   RespConnection reader_{*this, rng_.fork(), {{"hello", "3"}, draw_tracking()}};
