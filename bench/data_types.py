@@ -1,15 +1,17 @@
 """Measures lists, sets, sorted sets and streams against Valkey and Kvrocks, which sync each write. Needs micromamba.
 
-Prints throughput as `./x bench peers` does, the memory of an element, how the cost of a command grows, and
-BullMQ's jobs a second.
+Prints throughput as `./x bench peers` does, the memory of an element, how the cost of a command grows,
+BullMQ's jobs a second, and the cost of a job for blocked workers.
 """
 import argparse
 import collections
+import concurrent.futures
 import contextlib
 import importlib
 import pathlib
 import statistics
 import subprocess
+import threading
 import time
 from typing import Any
 
@@ -160,9 +162,49 @@ def report_jobs(options: argparse.Namespace) -> None:
     print(f"{'50 producers, 50 workers':48}{own / other:7.2f}{own:10.0f}{other:10.0f}", flush=True)
 
 
+def cost_of_job(system: Any, producers: int) -> float:
+    """Returns the CPU milliseconds of all servers. Each producer waits until a job is done before it pushes another."""
+    queues, workers, jobs = [f"queue{number}" for number in range(100)], 50, 2_000
+    done = threading.Semaphore(0)
+
+    def work(number: int) -> None:
+        client = redis.Redis(port=system.resp_ports[number % len(system.resp_ports)])
+        while client.brpop(queues, 0)[1] != b"end":
+            done.release()
+
+    def produce(first: int) -> None:
+        client = redis.Redis(port=system.port)
+        for number in range(first, jobs, producers):
+            client.lpush(queues[number * 37 % len(queues)], "job")
+            assert done.acquire(timeout=30), "no worker has got the job"
+
+    with concurrent.futures.ThreadPoolExecutor(workers + producers) as pool:
+        working = pool.map(work, range(workers))
+        before = peers.systems.cpu_seconds(system.pids())
+        try:
+            list(pool.map(produce, range(producers)))
+            used = peers.systems.cpu_seconds(system.pids()) - before
+        finally:
+            redis.Redis(port=system.port).lpush(queues[0], *["end"] * workers)
+        list(working)
+    return float(1_000 * used / jobs)
+
+
+def report_waiters(options: argparse.Namespace) -> None:
+    makers = {"1 node": peers.flux(1), "3 nodes": peers.flux(3), "3 groups": peers.flux(3, groups=3),
+              "Valkey": peers.CONTENDERS["valkey"].make}
+    print(f"\n{'50 workers on 100 queues: CPU ms for a job':48}" + "".join(f"{name:>10}" for name in makers))
+    with contextlib.ExitStack() as running:
+        servers = [running.enter_context(make()) for make in makers.values()]
+        for producers in 1, 25:
+            rounds = [[cost_of_job(system, producers) for system in servers] for _ in range(options.rounds)]
+            costs = "".join(f"{statistics.median(each):10.2f}" for each in zip(*rounds))
+            print(f"{f'{producers} at a time':48}{costs}", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./x bench types", description=__doc__.split("\n")[0])
-    names = [*PAIRS, "memory", "growth", "writes", "jobs"]
+    names = [*PAIRS, "memory", "growth", "writes", "jobs", "waiters"]
     parser.add_argument("--systems", nargs="+", choices=names, default=names)
     parser.add_argument("--pipelines", nargs="+", type=int, default=[1, 16])
     parser.add_argument("--rounds", type=int, default=5)
@@ -181,6 +223,8 @@ def main() -> None:
         report_writes(options)
     if "jobs" in options.systems:
         report_jobs(options)
+    if "waiters" in options.systems:
+        report_waiters(options)
 
 
 if __name__ == "__main__":
