@@ -126,6 +126,18 @@ TEST(ScenarioQueues, writes_behind_a_silent_waiter_end_in_order_with_or_without_
   }
 }
 
+TEST(ScenarioQueues, a_flood_of_removals_does_not_wait_for_a_silent_waiter) {
+  Nodes nodes(407, 3);
+  const size_t leader = nodes.wait_leader();
+  Blocked waiter(nodes, leader, {"blpop", "q", "0"}, 1);
+  nodes.pass(Millis(100));
+  waiter.call->abandon();
+  ask_queue(nodes, leader, {"rpush", "q", "a"});
+  std::vector<Line> answers;
+  send_pipeline(nodes, leader, std::vector<Line>(3'000, {"lrem", "q", "0", "b"}), answers);
+  EXPECT_TRUE(nodes.until([&] { return answers.size() == 3'000; }, Millis(100)));
+}
+
 TEST(ScenarioQueues, an_element_goes_back_if_its_client_leaves_during_the_pop) {
   Nodes nodes(403, 3);
   const size_t leader = nodes.wait_leader();

@@ -92,20 +92,29 @@ TEST_F(ScenarioSteady, an_entry_may_take_longer_than_a_request_may_wait) {
   expect_steady();
 }
 
-TEST_F(ScenarioSteady, nodes_stay_ready_during_a_long_entry) {
+bool is_ready(Nodes& nodes, size_t i) {
+  const auto checks = std::make_shared<std::optional<std::vector<api::Check>>>();
+  nodes.in_turn(i, [&] { nodes.node(i).admin(0).readiness([checks](auto all) { *checks = std::move(all); }); });
+  return nodes.until([&] { return checks->has_value(); }) && std::ranges::all_of(**checks, &api::Check::ok);
+}
+
+TEST_F(ScenarioSteady, nodes_stay_ready_during_a_long_entry_unless_they_never_were) {
   begin();
-  for (size_t i = 0; i < 3; ++i) nodes->loop(i).step_time = Micros(100);
   ASSERT_EQ(nodes->cluster_state(0)->routes->group_of(""), kOne);  // the key that a probe reads
+  for (size_t i = 0; i < 3; ++i) nodes->loop(i).step_time = Micros(100);
+  ASSERT_TRUE(is_ready(*nodes, 0) && is_ready(*nodes, 1));
   const auto stored = begin_union(leader);
   const MonoTime began = nodes->world().now();
-  for (size_t i = 0; !stored->has_value(); i = (i + 1) % 3) {
-    const auto checks = std::make_shared<std::optional<std::vector<api::Check>>>();
-    nodes->in_turn(i, [&] { nodes->node(i).admin(0).readiness([checks](auto all) { *checks = std::move(all); }); });
-    ASSERT_TRUE(nodes->until([&] { return checks->has_value(); }, Millis(1'000)));
-    for (const api::Check& check : **checks) ASSERT_TRUE(check.ok) << check.name << ": " << check.detail;
+  nodes->until([&] { return is_paused(2); });
+  nodes->pass(Millis(3'000));  // older confirmations lapse
+  EXPECT_FALSE(is_ready(*nodes, 2));
+  for (size_t i = 0; !stored->has_value(); i = (i + 1) % 2) {
+    const MonoTime asked = nodes->world().now();
+    ASSERT_TRUE(is_ready(*nodes, i));
+    ASSERT_LT(nodes->world().now() - asked, Millis(1'000));
     nodes->pass(Millis(100));
   }
-  EXPECT_GT(nodes->world().now() - began, Millis(6'000));
+  EXPECT_GT(nodes->world().now() - began, Millis(7'000));
 }
 
 TEST_F(ScenarioSteady, a_node_without_a_replica_waits_for_a_long_entry) {

@@ -47,6 +47,7 @@ void ask_replicas(Worker& worker, const std::shared_ptr<Collection>& all) {
 }
 
 constexpr Micros kReadPatience = Millis(250);
+constexpr std::string_view kProbedKey = "";
 
 using Probe = std::shared_ptr<api::AdminDone>;  // null once it has been answered
 
@@ -61,7 +62,8 @@ void excuse_if_busy(Workers& workers, env::Loop& home, GroupId group, const Prob
       workers.at(i).loop().post([&worker = workers.at(i), &home, group, probe] {
         const Replica* const replica = worker.find(group);
         if (replica == nullptr || !counts_for_commits(*replica)) return;
-        if (replica->has_paused_entry() || !replica->state_machine().locks().empty())
+        if (replica->has_paused_entry() ||
+            replica->state_machine().locks().holder_of(api::encoded_key({}, kProbedKey)) != nullptr)
           home.post([probe] { answer(probe, {}); });
       });
     }
@@ -74,11 +76,11 @@ void excuse_if_busy(Workers& workers, env::Loop& home, GroupId group, const Prob
 void check_read(Workers& workers, Worker& home, api::KvService& kv, api::AdminDone done) {
   const Probe probe = std::make_shared<api::AdminDone>(std::move(done));
   // It asks for no value, so its outcome does not depend on what a user keeps in that key.
-  const std::string_view keys[] = {""};
+  const std::string_view keys[] = {kProbedKey};
   kv.read({.what = api::GetRequest{.keys = keys, .values = false}, .consistency = api::Consistency::kLinearizable},
           [probe](const api::ReadReply& reply) { answer(probe, reply.status); });
   if (const auto& routes = home.cluster_state()->routes)
-    excuse_if_busy(workers, home.loop(), routes->group_of(keys[0]), probe);
+    excuse_if_busy(workers, home.loop(), routes->group_of(kProbedKey), probe);
 }
 
 void check_caught_up(Workers& workers, env::Loop& home, api::ChecksDone done) {

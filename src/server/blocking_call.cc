@@ -268,6 +268,11 @@ void BlockingCall::run(bool is_joint) {
 void BlockingCall::on_result(Outcome outcome) {
   if (state_ != State::kRunning) return;
   if (outcome.status.code() == ErrorCode::kCrossShard && is_joint_) return run(false);
+  // The shard may have moved to a group whose log cannot take the number of an offer yet.
+  if (outcome.status.code() == ErrorCode::kPrecondition && std::ranges::any_of(parts_, &Part::offer_number)) {
+    for (Part& part : parts_) part.offer_number = 0;
+    return run(is_joint_);
+  }
   // These errors are definite, so a client that has waited so far may as well go on.
   const bool may_retry =
       has_waited_ && !is_late_ && api::is_outage(outcome.status.code()) && !is_indeterminate(outcome.status.code());

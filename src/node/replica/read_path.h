@@ -30,7 +30,7 @@ class ReadPath {
 
   void submit(WaitingRead read);
   // Reports OK once this replica has applied all that its group had committed a moment ago, or else an error soon.
-  // During a long entry, it suffices that the log has all that.
+  // During a long entry, it suffices that the log has all that, if the replica has caught up before.
   void confirm_caught_up(api::AdminDone done);
 
   // --- A round
@@ -65,7 +65,7 @@ class ReadPath {
   // Returns all reads to the router.
   void retire();
   void fail_all(const Status& why);
-  void forget_confirmation() { confirmed_.reset(); }
+  void forget_confirmation() { confirmed_.reset(), has_caught_up_ = false; }
 
   const ReadQueue& queue() const { return queue_; }
   // Reads that wait. O(n).
@@ -155,6 +155,7 @@ class ReadPath {
   std::optional<Confirmed> confirmed_;
   std::map<uint64_t, MonoTime> renewals_;  // confirmations that no read waits for, by ticket: when they were asked for
   MonoTime renewed_at_;
+  bool has_caught_up_ = false;  // as an earlier probe has found
   bool is_moving_clock_ = false;
   MonoTime move_clock_not_before_;        // for an idle feed
   Version read_version_max_{UINT64_MAX};  // while a read is served: the version of the oldest lock on its keys

@@ -97,12 +97,16 @@ void ReadPath::confirm_caught_up(api::AdminDone done) {
   if (!replica_.running() || replica_.install) return done(replica_.running() ? catching_up() : replica_.halted);
   const Index applied = state_machine_.applied().index;
   // A leader becomes idle only when every member has all its entries.
-  if ((core().idles() && applied >= core().commit_index()) || is_confirmed_through(applied)) return done({});
+  if ((core().idles() && applied >= core().commit_index()) || is_confirmed_through(applied)) {
+    has_caught_up_ = true;
+    return done({});
+  }
   const MonoTime until = host_.loop().now() + kCatchUpWait;
   const auto probe = std::make_shared<api::AdminDone>(std::move(done));
   WaitingRead read(
       {.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
-      [probe](const api::ReadReply& reply) {
+      [this, probe](const api::ReadReply& reply) {
+        if (reply.status.ok()) has_caught_up_ = true;
         if (*probe != nullptr) std::exchange(*probe, nullptr)(reply.status.ok() ? Status() : catching_up());
       },
       until);
@@ -120,7 +124,7 @@ bool ReadPath::is_confirmed_through(Index index) const {
 void ReadPath::look_at_probe(std::shared_ptr<api::AdminDone> probe, MonoTime until) {
   if (*probe == nullptr) return;
   if (replica_.has_paused_entry && replica_.running()) {
-    if (is_confirmed_through(core().last_index())) return std::exchange(*probe, nullptr)(Status());
+    if (has_caught_up_ && is_confirmed_through(core().commit_index())) return std::exchange(*probe, nullptr)(Status());
     if (host_.loop().now() >= until) return std::exchange(*probe, nullptr)(catching_up());
     renew_confirmation(Millis(0));
   }

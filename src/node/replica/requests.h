@@ -199,6 +199,8 @@ class Waiters {
   // Whether resolve() would have a result.
   bool waits_for(EntryId id) const { return !entries_.empty() && shows_fate(id, entries_.front().id); }
   bool empty() const { return entries_.empty(); }
+  // The number of the first write. REQUIRES: !empty().
+  uint64_t first_number() const { return entries_.front().content.waiters.front().number; }
 
   // Requests that wait. O(n).
   size_t count() const;

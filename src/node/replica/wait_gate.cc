@@ -29,6 +29,7 @@ bool removes(const api::Command& command) {
 bool WaitGate::lets_pass(const api::WriteRequest& request, const WriteWaiter& waiter, MonoTime now) {
   if (!writes_.has_deferred() && !lanes_.empty()) lanes_.clear();
   if (!writes_.has_deferred() && !removals_.empty()) removals_.clear();
+  newest_ = std::max(newest_, waiter.number);
   keys_.clear();
   for (const api::Command& command : request.commands) {
     const api::CommandScope scope = api::scope_of(command);
@@ -46,7 +47,7 @@ bool WaitGate::lets_pass(const api::WriteRequest& request, const WriteWaiter& wa
   if (!is_behind && (!should_wait || now >= until)) {
     waits_.settle(request.offer);
     // A move adds to its second key.
-    if (keys_.size() > 1 || !std::ranges::all_of(request.commands, removes)) note_addition(waiter.number);
+    if (keys_.size() > 1 || !std::ranges::all_of(request.commands, removes)) note_addition();
     return true;
   }
   FLUX_PROBE("a write lets a blocked client go first");
@@ -58,14 +59,12 @@ bool WaitGate::lets_pass(const api::WriteRequest& request, const WriteWaiter& wa
   return false;
 }
 
-bool WaitGate::would_rob() {
+bool WaitGate::would_rob() const {
   return std::ranges::any_of(keys_, [this](const std::string& key) {
     const WaitQueue::Demand demand = waits_.demand_at(key);
     if (demand.is_owed || !demand.has_waiters) return demand.is_owed;
     if (state_machine_.watched().has_changed()) return true;  // the offers are not made yet
-    if (demand.last_write != 0 && writes_.is_under_way(demand.last_write)) return true;
-    waits_.note_write(key, 0);
-    return false;
+    return demand.last_write != 0 && writes_.first_under_way() <= demand.last_write;
   });
 }
 
@@ -75,17 +74,22 @@ bool WaitGate::follows_removal() const {
          std::ranges::any_of(keys_, [this](const std::string& key) { return removals_.contains(key); });
 }
 
-void WaitGate::note_addition(uint64_t number) {
-  for (const std::string& key : keys_) waits_.note_write(key, number);
+// A write that was deferred goes behind some with higher numbers than its own.
+void WaitGate::note_addition() {
+  for (const std::string& key : keys_) waits_.note_write(key, newest_);
 }
 
 std::vector<WaitingWrite> WaitGate::take_deferred() {
+  const bool gives_up = is_flooded();
   std::vector<WaitingWrite> writes = writes_.take_deferred();
   std::ranges::sort(writes, {}, [this](const WaitingWrite& write) {
     const uint64_t offer = deferrals_.at(write.waiter.number).offer;
     return std::pair(offer != 0 ? offer : UINT64_MAX, write.waiter.number);
   });
-  for (auto& [number, deferral] : deferrals_) deferral.is_current = false;
+  for (auto& [number, deferral] : deferrals_) {
+    deferral.is_current = false;
+    if (gives_up) deferral.until = {};
+  }
   return writes;
 }
 

@@ -4,7 +4,8 @@
 //   - the pop of a blocked client, until those of earlier offers have passed;
 //   - later writes to the keys of a deferred removal, and later writes of all these connections.
 //
-// The gate only chooses among orders that are all correct. So it gives up on a write after a while.
+// The gate only chooses among orders that are all correct. So it gives up on a write after a while, and on all when
+// too many wait.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -31,7 +32,7 @@ class WaitGate {
   // If this returns true, the write must be gathered at once. Otherwise it must be deferred, or be judged again.
   bool lets_pass(const api::WriteRequest& request, const WriteWaiter& waiter, MonoTime now);
   // Whether another try may be worth it for the deferred writes.
-  bool may_have_opened() const { return writes_.has_deferred() && tried_at_ != progress(); }
+  bool may_have_opened() const { return is_flooded() || (writes_.has_deferred() && tried_at_ != progress()); }
   // Takes the deferred writes, in the order in which to try them again. Call forget_passed() after that.
   std::vector<WaitingWrite> take_deferred();
   void forget_passed();
@@ -43,11 +44,15 @@ class WaitGate {
     bool is_current = true;  // the write was deferred again at its newest try
   };
 
+  // Each retry decodes all deferred writes.
+  static constexpr size_t kDeferredMax = 2'048;
+
+  bool is_flooded() const { return writes_.deferred_count() >= kDeferredMax; }
   uint64_t progress() const { return waits_.progress() + state_machine_.applied().index.value(); }
   // These three are about keys_.
-  bool would_rob();
+  bool would_rob() const;
   bool follows_removal() const;
-  void note_addition(uint64_t number);
+  void note_addition();
 
   kv::StateMachine& state_machine_;
   WaitQueue& waits_;
@@ -56,6 +61,7 @@ class WaitGate {
   absl::flat_hash_map<uint64_t, Deferral> deferrals_;  // by the number of the write
   absl::flat_hash_map<uint64_t, uint64_t> lanes_;      // to the number of their first deferred write
   absl::flat_hash_set<std::string> removals_;          // the encoded keys of deferred removals
+  uint64_t newest_ = 0;                                // the highest number of a write so far
   uint64_t tried_at_ = 0;                              // see progress()
   std::vector<std::string> keys_;                      // of the write that is judged, encoded
 };

@@ -44,7 +44,7 @@ class WaitQueue {
     uint64_t last_write = 0;  // see note_write(); 0: none
   };
   Demand demand_at(const std::string& key) const;
-  // Remembers the number of the newest write to a key, if the key has lines.
+  // Remembers that all writes to a key so far have at most this number, if the key has lines.
   void note_write(const std::string& key, uint64_t number);
   // Whether an earlier offer of the same line is owed.
   bool must_follow(uint64_t offer) const;

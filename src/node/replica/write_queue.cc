@@ -99,10 +99,11 @@ std::vector<WaitingWrite> WriteQueue::take_deferred() {
   return std::exchange(deferred_, {});
 }
 
-bool WriteQueue::is_under_way(uint64_t number) {
-  bool is_found = !proposed_.empty();
-  for_each_in_line([&](const WriteWaiter& waiter) { is_found = is_found || waiter.number == number; });
-  return is_found;
+uint64_t WriteQueue::first_under_way() const {
+  uint64_t first = has_gathered() ? next_write_number() : UINT64_MAX;
+  if (has_latched()) first = std::min(first, latched_.front().waiter.number);
+  if (!proposed_.empty()) first = std::min(first, proposed_.begin()->second.waiters.front().number);
+  return appended_.empty() ? first : std::min(first, appended_.first_number());
 }
 
 // --- Proposed, forwarded, pending ------------------------------------------------------------------------------------

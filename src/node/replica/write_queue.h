@@ -59,9 +59,10 @@ class WriteQueue {
 
   void add_deferred(WaitingWrite write);
   bool has_deferred() const { return !deferred_.empty(); }
+  size_t deferred_count() const { return deferred_.size(); }
   std::vector<WaitingWrite> take_deferred();
-  // Whether a write was gathered here, and is not applied yet. O(n).
-  bool is_under_way(uint64_t number);
+  // The lowest number at the front of the stages between gathering and applying; UINT64_MAX if they are empty.
+  uint64_t first_under_way() const;
 
   // `ticket` is that of the proposal.
   void add_proposed(uint64_t ticket, ProposedEntry entry);
