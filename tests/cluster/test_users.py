@@ -89,7 +89,8 @@ PING
 
 NOT_IN_REDIS_7_0 = (b"flux.", b"hgetdel", b"hgetex", b"hsetex", b"hexpire", b"hpexpire", b"hpersist", b"httl", b"hpttl",
                     b"delex", b"delifeq", b"digest", b"msetex", b"waitaof", b"xackdel", b"xdelex", b"ft.", b"json.",
-                    b"sentinel", b"commandlog", b"xcfgset")
+                    b"sentinel", b"commandlog", b"xcfgset", b"client|capa", b"client|no-touch", b"client|scope",
+                    b"client|setinfo", b"script|show")
 
 # A way to call each command of FluxKV that has keys.
 CALLS = ["APPEND {0} x", "COPY {0} {1}", "DECR {0}", "DECRBY {0} 1", "DEL {0} {1}", "EXISTS {0} {1}", "EXPIRE {0} 9",
@@ -191,7 +192,7 @@ def as_in_7_0(answer):
 
 
 def commands_of_7_0(category, names):
-    added = (b"client|no-touch", b"client|setinfo", b"cluster|myshardid", *([b"wait"] * (category == b"blocking")))
+    added = (b"cluster|myshardid", *([b"wait"] * (category == b"blocking")))
     return {name for name in names if not (IS_NEWER and (name in added or name.startswith(NOT_IN_REDIS_7_0)))}
 
 
