@@ -164,7 +164,8 @@ def test_waiters_come_before_the_commands_behind_a_push():
     with Cluster() as cluster, Gateway(cluster) as gateway:
         servers = [gateway, *cluster.nodes]
         for server in servers:
-            for wait, push, rob in (("BLPOP q 0", "RPUSH q a b c d", "LPOP q"), ("BRPOP q 0", "LPUSH q a b c d", "DEL q"),
+            for wait, push, rob in (("BLPOP q 0", "RPUSH q a b c d", "LPOP q"),
+                                    ("BRPOP q 0", "LPUSH q a b c d", "DEL q"),
                                     ("BZPOPMIN q 0", "ZADD q 1 a 1 b 1 c 1 d", "ZPOPMIN q")):
                 waiters = []
                 for each in servers:

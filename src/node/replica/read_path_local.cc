@@ -128,7 +128,8 @@ void ReadPath::look_at_probe(std::shared_ptr<api::AdminDone> probe, MonoTime unt
     if (host_.loop().now() >= until) return std::exchange(*probe, nullptr)(catching_up());
     renew_confirmation(Millis(0));
   }
-  host_.loop().call_after(kCatchUpLook, lifetime_.guard([this, probe, until] { look_at_probe(probe, until); }));
+  host_.loop().call_after(kCatchUpLook,
+                          lifetime_.guard([this, probe = std::move(probe), until] { look_at_probe(probe, until); }));
 }
 
 void ReadPath::watch_copies(WaitingRead read) {
