@@ -141,10 +141,12 @@ bool Tracking::on_changes(KeyspaceId keyspace, std::span<const Change> changes) 
 void Tracking::add(uint64_t slot, Invalidation message) {
   if (connection_.has_replied(slot)) return connection_.send_invalidation(std::move(message));
   waiting_bytes_ += bytes_of(message);
-  // Like Redis, a broadcast names all keys of one command in one message.
+  // Like Redis, a broadcast has one message for all keys of a command that begin with the same prefix.
   const auto newest = waiting_.rbegin();
   if (options_.mode == TrackingMode::kBroadcast && newest != waiting_.rend() && newest->first == slot &&
-      !newest->second.keys.empty() && !message.keys.empty()) {
+      !newest->second.keys.empty() && !message.keys.empty() &&
+      options_.prefixes.upper_bound(newest->second.keys.back()) ==
+          options_.prefixes.upper_bound(message.keys.front())) {
     waiting_bytes_ -= bytes_of({});
     std::ranges::move(message.keys, std::back_inserter(newest->second.keys));
   } else {
