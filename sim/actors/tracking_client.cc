@@ -37,9 +37,10 @@ class TrackingClient final : public Actor {
     if (!rest(Millis(0), Millis(300))) return;
     const std::string key = fmt::format("w:{}", ++steps_ / 4 + rng_.below(2));
     if (rng_.chance(0.5)) return write(key);
-    // A confirmation is a push, and no reply.
-    if (rng_.chance(0.3)) reader_.send({{"subscribe", "news"}});
+    // A confirmation is a push, but a refusal is a reply, and would put all later ones out of step.
+    const bool subscribes = rng_.chance(0.3) && reader_.send({{"subscribe", "news"}});
     const RespReply reply = reader_.ask({"get", key});
+    if (subscribes && is_error(reply)) reader_.hang_up();
     if (!is_error(reply)) cache_[key] = {history::to_text(reply), steps_};
   }
 
