@@ -68,7 +68,7 @@ void write_answer_of(Reply& reply, int64_t number, std::string_view answer) {
   write_answer(reply, reshaped ? std::string_view(*reshaped) : answer);
 }
 
-// What a command does at any path but the root tells about the document.
+// A write at any path but the root tells about the document, so it needs the right to read.
 uint8_t access_of_json_write(Arguments arguments) {
   const bool is_at_root = arguments.size() < 3 || arguments[2] == "$" || arguments[2] == ".";
   return is_at_root ? acl::kWrites : acl::kReads | acl::kWrites;

@@ -37,7 +37,7 @@ class WaitQueue {
   bool empty() const { return keys_.empty(); }
 
   // --- For the WaitGate
-  // What a command that removes elements of a list or a sorted set could take from waiters.
+  // The claims of waiters on a list or a sorted set, which a removal could rob.
   struct Demand {
     bool has_waiters = false;
     bool is_owed = false;

@@ -1,4 +1,4 @@
-// What a RESP door has counted on all its loops.
+// The counts of a RESP door, summed over all its loops.
 #pragma once
 
 #include <cstdint>
