@@ -18,6 +18,8 @@ constexpr uint32_t kKeyMask = (uint32_t{1} << 17) - 1;
 
 // Less garbage than this is not worth a rebuild.
 constexpr uint32_t kArenaSlackBytes = 2048;
+// After this many changes without a scan, keeping the order of a leaf has cost about as much as sorting it.
+constexpr uint32_t kOrderChangesMax = 256;
 
 void* allocate(size_t bytes) {
   void* const memory = std::malloc(bytes);
@@ -49,13 +51,13 @@ struct Leaf::Blob {
 
 Leaf::Leaf(const Leaf& other)
     : CowNode(other),
-      meter_(other.meter_),
       slot_count_(other.slot_count_),
       count_(other.count_),
       arena_used_(other.arena_used_),
       arena_capacity_(other.arena_capacity_),
       arena_garbage_(other.arena_garbage_),
-      content_bytes_(other.content_bytes_) {
+      content_bytes_(other.content_bytes_),
+      meter_(other.meter_) {
   meter_->add(sizeof(Leaf) + slot_count_ * sizeof(uint32_t) + arena_capacity_);
   if (slot_count_ == 0) return;
   slots_ = static_cast<uint32_t*>(allocate(slot_count_ * sizeof(uint32_t)));
@@ -69,6 +71,7 @@ Leaf::Leaf(const Leaf& other)
 }
 
 Leaf::~Leaf() {
+  drop_order();
   for (size_t i = 0; i < slot_count_; ++i) {
     if (slots_[i] != 0) drop_value_at(place_of(slots_[i]));
   }
@@ -183,6 +186,49 @@ std::string Leaf::largest_key() const {
       std::max_element(all.begin(), all.end(), [](const Record& a, const Record& b) { return a.key < b.key; })->key);
 }
 
+// --- The order of keys -----------------------------------------------------------------------------------------------
+
+std::span<const uint16_t> Leaf::order() const {
+  if (order_ == nullptr) {
+    std::vector<std::pair<std::string_view, uint16_t>> keys;
+    keys.reserve(count_);
+    for (const uint32_t slot : std::span(slots_, slot_count_)) {
+      if (slot != 0) keys.emplace_back(record_at(place_of(slot)).key, static_cast<uint16_t>(slot));
+    }
+    std::ranges::sort(keys);
+    order_ = std::make_unique<Order>();
+    order_->records.reserve(count_);
+    for (const auto& [key, record] : keys) order_->records.push_back(record);
+    meter_->add(order_->bytes());
+  }
+  order_->changes = 0;
+  return order_->records;
+}
+
+size_t Leaf::rank_of(std::string_view key) const {
+  const auto key_of = [this](uint16_t record) { return record_of(record).key; };
+  return static_cast<size_t>(std::ranges::lower_bound(order_->records, key, {}, key_of) - order_->records.begin());
+}
+
+void Leaf::reorder(std::string_view key, uint32_t slot) {
+  if (++order_->changes > kOrderChangesMax) return drop_order();
+  std::vector<uint16_t>& records = order_->records;
+  const auto at = records.begin() + static_cast<ptrdiff_t>(rank_of(key));
+  if (slot == 0) {
+    records.erase(at);
+    meter_->subtract(sizeof(uint16_t));
+  } else if (at != records.end() && record_of(*at).key == key) {
+    *at = static_cast<uint16_t>(slot);
+  } else {
+    records.insert(at, static_cast<uint16_t>(slot));
+    meter_->add(sizeof(uint16_t));
+  }
+}
+
+void Leaf::drop_order() {
+  if (order_ != nullptr) meter_->subtract(std::exchange(order_, nullptr)->bytes());
+}
+
 // --- Changing --------------------------------------------------------------------------------------------------------
 
 Leaf::Put Leaf::put(uint64_t hash, std::string_view key, std::string_view value) {
@@ -194,13 +240,17 @@ Leaf::Put Leaf::put(uint64_t hash, std::string_view key, std::string_view value)
     const size_t place = place_of(slots_[at]);
     const size_t old_bytes = stored_bytes_at(place);
     const size_t old_value_bytes = record_at(place).value.size();
-    if (old_bytes == bytes) {
+    // The page at the end of a queue changes its size with each command.
+    const bool is_last = place + old_bytes == arena_used_;
+    if (old_bytes == bytes || (is_last && place + bytes <= arena_capacity_)) {
       drop_value_at(place);
       write_record(place, key, value);
+      arena_used_ += static_cast<uint32_t>(bytes - old_bytes);
     } else {
       if (!make_room(bytes)) return Put::kFull;
       const size_t old_place = place_of(slots_[at]);  // make_room() may have moved it
       const size_t new_place = arena_used_;
+      if (order_ != nullptr) reorder(key, slot_for(0, new_place));
       drop_value_at(old_place);
       write_record(new_place, key, value);
       arena_used_ += static_cast<uint32_t>(bytes);
@@ -217,6 +267,7 @@ Leaf::Put Leaf::put(uint64_t hash, std::string_view key, std::string_view value)
   write_record(place, key, value);
   arena_used_ += static_cast<uint32_t>(bytes);
   insert_slot(slot_for(tag_of(hash), place));
+  if (order_ != nullptr) reorder(key, slot_for(0, place));
   count_ += 1;
   content_bytes_ += key.size() + value.size();
   return Put::kInserted;
@@ -229,6 +280,7 @@ bool Leaf::erase(uint64_t hash, std::string_view key) {
   const Record record = record_at(place);
   content_bytes_ -= record.key.size() + record.value.size();
   arena_garbage_ += static_cast<uint32_t>(stored_bytes_at(place));
+  if (order_ != nullptr) reorder(key, 0);
   drop_value_at(place);
   remove_slot(at);
   count_ -= 1;
@@ -270,6 +322,7 @@ Leaf* Leaf::split() {
 
 Leaf* Leaf::pack() {
   FLUX_CHECK(arena_garbage_ == 0);
+  drop_order();
   Leaf* const packed = new Leaf(*meter_);
   packed->rebuild_arena(arena_used_);
   std::memcpy(packed->arena_, arena_, arena_used_);
@@ -315,6 +368,7 @@ void Leaf::rebuild_arena(size_t capacity) {
     std::memcpy(fresh, arena_, arena_used_);
     used = arena_used_;
   } else {
+    drop_order();
     for (size_t i = 0; i < slot_count_; ++i) {
       if (slots_[i] == 0) continue;
       const size_t place = place_of(slots_[i]);

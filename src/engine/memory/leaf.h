@@ -9,6 +9,8 @@
 #pragma once
 
 #include <cstdint>
+#include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -54,6 +56,12 @@ class Leaf final : public CowNode {
   };
   // All records, in no particular order.
   std::vector<Record> records() const;
+  // The records in the order of their keys, for record_of(). The leaf keeps this order, and brings it up to date for as
+  // long as it is asked for now and then. Valid until the leaf changes. Only the writing thread may call this.
+  std::span<const uint16_t> order() const;
+  Record record_of(uint16_t ordered) const { return record_at(place_of(ordered)); }
+  // The number of records below a key. REQUIRES: the leaf has not changed since order().
+  size_t rank_of(std::string_view key) const;
   // Moves the upper half of the keys to a new leaf. REQUIRES: count() >= 2.
   Leaf* split();
   // Moves all records to a new leaf that has only the memory it needs. This leaf keeps its memory for others. REQUIRES:
@@ -64,6 +72,11 @@ class Leaf final : public CowNode {
 
  private:
   struct Blob;
+  struct Order {
+    std::vector<uint16_t> records;  // the low halves of their slots
+    uint32_t changes = 0;           // since order() was called
+    size_t bytes() const { return sizeof(Order) + records.size() * sizeof(uint16_t); }
+  };
   static constexpr size_t kRecordsMax = 1024;
   static constexpr size_t kArenaBytesMax = (size_t{1} << 18) - 8;
   static constexpr size_t kInlineValueBytesMax = 512;
@@ -91,16 +104,21 @@ class Leaf final : public CowNode {
   void remove_slot(size_t at);
   void make_slot();
   void resize_slots(uint32_t count);
+  // Gives the key's record this slot in order_; 0 removes it. REQUIRES: order_ is set, and its records are readable.
+  void reorder(std::string_view key, uint32_t slot);
+  void drop_order();
 
-  MemoryMeter* meter_;
-  uint32_t* slots_ = nullptr;
-  char* arena_ = nullptr;
+  // In this order, a leaf fills one cache line.
   uint32_t slot_count_ = 0;
   uint32_t count_ = 0;
   uint32_t arena_used_ = 0;
   uint32_t arena_capacity_ = 0;
   uint32_t arena_garbage_ = 0;  // bytes of records that were erased or replaced
   uint64_t content_bytes_ = 0;
+  MemoryMeter* meter_;
+  uint32_t* slots_ = nullptr;
+  char* arena_ = nullptr;
+  mutable std::unique_ptr<Order> order_;  // null: not known
 };
 
 }  // namespace flux::engine

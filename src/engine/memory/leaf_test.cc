@@ -122,6 +122,32 @@ TEST(Leaf, values_whose_size_depends_on_the_key) {
 }
 
 // All keys have the same hash, and so the same home slot. This is slower, but must still work.
+TEST(Leaf, the_order_follows_every_change) {
+  MemoryMeter meter;
+  for (uint64_t seed = 1; seed <= 20; ++seed) {
+    Rng rng(seed);
+    Leaf leaf(meter);
+    Map model;
+    for (int step = 0; step < 3000; ++step) {
+      const std::string key = std::to_string(rng.below(200)), value(rng.below(rng.chance(0.1) ? 900 : 9), 'v');
+      if (rng.chance(0.7)) {
+        leaf.put(hash_of(key), key, model[key] = value);
+      } else {
+        leaf.erase(hash_of(key), key), model.erase(key);
+      }
+      if (rng.below(seed * seed) != 0) continue;
+      ASSERT_EQ(leaf.order().size(), model.size());
+      ASSERT_EQ(leaf.rank_of(key), static_cast<size_t>(std::distance(model.begin(), model.lower_bound(key))));
+      auto next = model.begin();
+      for (const uint16_t each : leaf.order()) {
+        ASSERT_EQ(leaf.record_of(each).key, next->first);
+        ASSERT_EQ(leaf.record_of(each).value, next++->second);
+      }
+    }
+  }
+  EXPECT_EQ(meter.bytes(), 0U);
+}
+
 TEST(Leaf, colliding_keys) {
   MemoryMeter meter;
   Leaf leaf(meter);

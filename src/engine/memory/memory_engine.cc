@@ -57,7 +57,7 @@ class LiveIterator final : public Iterator {
  private:
   void seek(const std::string& from) {
     seen_changes_ = changes_;
-    walk_ = TableWalk(*tables_[family_].root());
+    walk_ = TableWalk(*tables_[family_].root(), TableWalk::Thread::kWriter);
     walk_.seek(from);
     settle();
   }

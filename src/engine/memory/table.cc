@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/codec.h"
 #include "engine/family.h"
 #include "engine/hash.h"
 
@@ -38,16 +39,30 @@ void for_each_bucket(const Root& root, std::string_view low, std::string_view hi
   }
 }
 
+// A larger key never has a smaller prefix.
+uint64_t prefix_of(std::string_view key) {
+  uint64_t bytes = 0;
+  if (key.size() >= sizeof(bytes)) return __builtin_bswap64(get_fixed_at<uint64_t>(key.data()));
+  key.copy(reinterpret_cast<char*>(&bytes), sizeof(bytes));
+  return __builtin_bswap64(bytes);
+}
+
 }  // namespace
 
-size_t Bucket::leaf_of(std::string_view key) const {
-  const auto after = std::upper_bound(more_.begin(), more_.end(), key,
-                                      [](std::string_view k, const Branch& branch) { return k < branch.low; });
-  return static_cast<size_t>(after - more_.begin());
+size_t Bucket::search(std::string_view key) const {
+  const uint64_t prefix = prefix_of(key);
+  // Without branches: the processor could not predict them.
+  const Branch* last = more_.data();
+  for (size_t count = more_.size(); count > 1; count -= count / 2)
+    last += last[count / 2].prefix <= prefix ? count / 2 : 0;
+  if (last->prefix != prefix) return static_cast<size_t>(last - more_.data()) + (last->prefix < prefix ? 1 : 0);
+  const auto is_not_after = [&](const Branch& branch) { return branch.prefix < prefix || branch.low <= key; };
+  return static_cast<size_t>(std::partition_point(more_.data(), last + 1, is_not_after) - more_.data());
 }
 
 void Bucket::insert_after(size_t i, std::string low, Leaf* leaf) {
-  more_.insert(more_.begin() + static_cast<ptrdiff_t>(i), Branch{.low = std::move(low), .leaf = Cow<Leaf>(leaf)});
+  more_.insert(more_.begin() + static_cast<ptrdiff_t>(i),
+               Branch{.prefix = prefix_of(low), .leaf = Cow<Leaf>(leaf), .low = std::move(low)});
 }
 
 void Bucket::remove(size_t i, size_t count) {

@@ -32,7 +32,7 @@ class Bucket final : public CowNode {
   // The lower bound of the keys in leaf i. Empty for the first leaf.
   std::string_view low(size_t i) const { return i == 0 ? std::string_view() : std::string_view(more_[i - 1].low); }
   // The leaf that the key belongs to.
-  size_t leaf_of(std::string_view key) const;
+  size_t leaf_of(std::string_view key) const { return more_.empty() ? 0 : search(key); }
 
   // Adds a leaf after leaf i.
   void insert_after(size_t i, std::string low, Leaf* leaf);
@@ -41,9 +41,14 @@ class Bucket final : public CowNode {
 
  private:
   struct Branch {
-    std::string low;
+    // The first bytes of `low` as a number. They have the keyspace and the slot of a key, or a deadline, so they
+    // decide most comparisons.
+    uint64_t prefix = 0;
     Cow<Leaf> leaf;
+    std::string low;
   };
+  size_t search(std::string_view key) const;
+
   Cow<Leaf> first_;
   std::vector<Branch> more_;  // ascending
   Metered metered_;

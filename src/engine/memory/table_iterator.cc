@@ -5,30 +5,50 @@
 namespace flux::engine {
 namespace {
 
+// The order of a smaller leaf is not worth its memory.
+constexpr size_t kOrderedRecordsMin = 8;
+
 bool after(const Leaf::Record& a, const Leaf::Record& b) { return a.key > b.key; }
 
 }  // namespace
 
 void TableWalk::seek(std::string_view key) {
   heap_.clear();
+  ordered_ = {};
   bucket_ = bucket_number(key);
   leaf_ = 0;
   if (const Bucket* const bucket = root_->bucket(bucket_)) {
     leaf_ = bucket->leaf_of(key);
     load(key);
   }
-  if (heap_.empty()) load_next_leaf();
+  settle();
 }
 
 void TableWalk::next() {
-  std::pop_heap(heap_.begin(), heap_.end(), after);
-  heap_.pop_back();
-  if (heap_.empty()) load_next_leaf();
+  if (ordered_.empty()) {
+    std::pop_heap(heap_.begin(), heap_.end(), after);
+    heap_.pop_back();
+  } else {
+    ordered_ = ordered_.subspan(1);
+  }
+  settle();
+}
+
+void TableWalk::settle() {
+  if (!valid()) load_next_leaf();
+  if (valid()) record_ = ordered_.empty() ? heap_.front() : ordered_leaf_->record_of(ordered_.front());
 }
 
 // Loads the records of the current leaf, from `from` on.
 void TableWalk::load(std::string_view from) {
-  heap_ = root_->bucket(bucket_)->leaf(leaf_)->records();
+  const Leaf& leaf = *root_->bucket(bucket_)->leaf(leaf_);
+  if (thread_ == Thread::kWriter && leaf.count() >= kOrderedRecordsMin) {
+    ordered_leaf_ = &leaf;
+    ordered_ = leaf.order();
+    if (!from.empty()) ordered_ = ordered_.subspan(leaf.rank_of(from));
+    return;
+  }
+  heap_ = leaf.records();
   std::erase_if(heap_, [&](const Leaf::Record& record) { return record.key < from; });
   std::make_heap(heap_.begin(), heap_.end(), after);
 }
