@@ -230,15 +230,9 @@ Lsn Log::appended_through() const {
   return appended_;
 }
 
-Lsn Log::written_through() const {
-  const std::lock_guard lock(mutex_);
-  return written_;
-}
+Lsn Log::written_through() const { return written_; }
 
-Lsn Log::durable_through() const {
-  const std::lock_guard lock(mutex_);
-  return durable_;
-}
+Lsn Log::durable_through() const { return durable_; }
 
 Status Log::status() const {
   const std::lock_guard lock(mutex_);

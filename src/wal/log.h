@@ -158,8 +158,9 @@ class Log final : public Wal {
   Buffer sealed_;
   Buffer pending_;
   Lsn appended_;
-  Lsn written_;
-  Lsn durable_;
+  // Each worker reads these two in each of its rounds, without the mutex.
+  std::atomic<Lsn> written_ = Lsn();
+  std::atomic<Lsn> durable_ = Lsn();
   std::deque<SegmentPtr> live_;    // oldest first; the last one is written to
   std::deque<SegmentPtr> spares_;  // ready to become live, in order
   Stats stats_;

@@ -34,13 +34,13 @@ Position Log::needed_from() const {
 // Moves floor_ forward. Entries that a compaction has freed may be needed again after a power cut, until the compaction
 // is durable.
 void Log::advance_floor() {
-  if (floor_when_durable_ && durable_ >= floor_when_durable_->first) {
+  if (floor_when_durable_ && durable_through() >= floor_when_durable_->first) {
     floor_ = floor_when_durable_->second;
     floor_when_durable_.reset();
   }
   if (floor_when_durable_) return;
   const Position needed = needed_from();
-  if (durable_ == appended_) {
+  if (durable_through() == appended_) {
     floor_ = needed;
     housekeeping_due_ = false;
   } else {
@@ -298,7 +298,7 @@ Status Log::move_entries() {
   std::optional<Move> move;
   {
     const std::lock_guard lock(mutex_);
-    if (!poison_.ok() || written_ < moved_through_) return {};
+    if (!poison_.ok() || written_through() < moved_through_) return {};
     move = plan_move();
   }
   if (!move) return {};

@@ -207,7 +207,7 @@ Status Log::sync() {
   }
   durable_sequence_ = next_sequence_ - 1;
   const std::lock_guard lock(mutex_);
-  durable_ = written_;
+  durable_ = written_through();
   durable_segment_ = unsynced_.back()->id;
   stats_.syncs += unsynced_.size();
   unsynced_.clear();
