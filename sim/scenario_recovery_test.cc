@@ -382,6 +382,24 @@ TEST(Recovery, a_survivor_whose_removal_was_under_way_is_left_out) {
   expect_whole(nodes, {0});
 }
 
+TEST(Recovery, a_survivor_whose_admission_is_lost_is_left_out) {
+  Nodes nodes(1, 3);
+  write_keys(nodes);
+  nodes.make_leader(0, kControlGroup);
+  nodes.crash(2);
+  const size_t added = nodes.add_host("n4", {.host = "10.0.0.4", .port = 7380});
+  ASSERT_TRUE(nodes.change(0, api::AddNode{.name = "n4", .peer_address = "10.0.0.4:7380"}).status.ok());
+  nodes.pass(Millis(100));
+  const node::JoinTicket ticket = nodes.ticket_for(0, "n4");
+  lose(nodes, {0, 1});
+  ASSERT_TRUE(nodes.start(2).ok() && nodes.start(added, &ticket).ok());
+  nodes.pass(Millis(3'000));
+  ASSERT_THAT(outcome(recover(nodes, {2, added})), HasSubstr("in which it had joined. Stop it"));
+  lose(nodes, {added});
+  ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
+  expect_whole(nodes, {2});
+}
+
 TEST(Recovery, works_before_an_upgrade_is_finalized) {
   bool is_old = true;
   Nodes nodes(1, 3, [&](size_t, node::NodeOptions& options) {

@@ -509,6 +509,13 @@ Status Recovery::finish() {
                         fmt::join(tears, "; "))};
   }
   const NodeId leader = node::settled_leader(node::surviving_replicas(surveys_, kControlGroup, ConfigNum()));
+  for (const NodeSurvey& survey : surveys_) {
+    if (state_.config().node(survey.id) != nullptr) continue;
+    return {ErrorCode::kPrecondition,
+            fmt::format("'{}' was removed with the end of the controller's log, in which it had joined. Stop it, and "
+                        "repeat the command without it",
+                        survey.name)};
+  }
   FLUX_RETURN_IF_ERROR(call(leader, node::FinishCall{.expected = state_.config().num, .command = std::move(command)}));
   return not_yet("the controller has not ended the recovery");
 }
