@@ -60,7 +60,7 @@ class Scrubber final : public Actor {
     std::set<bool> kinds;
     for (const size_t host : cluster_.members()) {
       node::Replica* const replica = cluster_.is_member(host, group) ? cluster_.replica(host, group) : nullptr;
-      if (replica != nullptr && !replica->running()) return false;
+      if (replica != nullptr && !replica->running()) return decide(group), false;
       if (replica != nullptr) kinds.insert(has_rot(replica->engine()));
     }
     if (kinds.size() > 1) decide(group);
