@@ -21,7 +21,8 @@ Status on(Transition& transition, const BeginTimeline& command) {
 
 Status on(Transition& transition, const ReportBackup& command) {
   api::Upkeep& upkeep = transition.state().upkeep;
-  if (command.report.place.size() > kReasonBytesMax || command.report.needs_after.size() > kGroupsMax + 1) {
+  if (command.report.place.size() > kReasonBytesMax ||
+      command.report.needs_after.size() > transition.groups_max() + 1) {
     return refuse(ErrorCode::kTooLarge, "the report of the backup is too large");
   }
   if (command.report.timeline != upkeep.timeline()) {

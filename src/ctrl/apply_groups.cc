@@ -1,27 +1,28 @@
 // Join, Leave, and the reports of groups.
 #include <algorithm>
 
+#include "ctrl/group_placer.h"
 #include "ctrl/standbys.h"
 #include "ctrl/transition.h"
 
 namespace flux::ctrl {
 namespace {
 
-// Chooses the members of a new group. `config` already holds the groups chosen before, so that replicas spread.
-Result<std::set<NodeId>> choose_voters(const Config& config, const api::Topology& topology,
-                                       const std::set<NodeId>& silent, const GroupSpec& spec) {
+// Chooses the members of a new group. `placer` has counted the groups chosen before, so that replicas spread.
+Result<std::set<NodeId>> choose_voters(const Config& config, const api::Topology& topology, const GroupPlacer& placer,
+                                       const GroupSpec& spec) {
   if (spec.voters.empty()) {
     if (spec.replicas == 0 || spec.replicas > kReplicasMax) {
       return refuse(ErrorCode::kInvalidArgument, "group {}: the number of replicas must be from 1 to {}", spec.id,
                     kReplicasMax);
     }
-    const std::vector<NodeId> chosen = choose_nodes(config, spec.replicas, {}, silent, topology, {});
+    std::set<NodeId> chosen = placer.choose_voters(spec.replicas);
     if (chosen.size() < spec.replicas) {
       return refuse(ErrorCode::kPrecondition,
                     "group {} needs {} nodes, but only {} of the nodes that answer can take a replica", spec.id,
                     spec.replicas, chosen.size());
     }
-    return std::set<NodeId>(chosen.begin(), chosen.end());
+    return chosen;
   }
   if (spec.voters.size() > kReplicasMax || (spec.replicas != 0 && spec.replicas != spec.voters.size())) {
     return refuse(ErrorCode::kInvalidArgument, "group {}: too many voters, or not as many as replicas", spec.id);
@@ -97,17 +98,18 @@ Status on(Transition& transition, const Join& command) {
 Status Transition::join(const Join& command) {
   if (command.groups.empty()) return refuse(ErrorCode::kInvalidArgument, "name at least one group");
   std::vector<GroupSpec> specs = command.groups;
+  GroupPlacer placer(config(), state_.silent, topology());
   for (GroupSpec& spec : specs) {
     if (spec.id == kAnyGroup) spec.id = next_group(config());
     const Group* old = config().group(spec.id);
     if (spec.id == kControlGroup) return refuse(ErrorCode::kInvalidArgument, "group 0 is the controller");
     if (old && old->alive()) return refuse(ErrorCode::kAlreadyExists, "group {} exists", spec.id);
-    if (!old && config().groups.size() >= kGroupsMax) return refuse(ErrorCode::kTooLarge, "too many groups");
+    if (!old && config().groups.size() >= groups_max()) return refuse(ErrorCode::kTooLarge, "too many groups");
     if (spec.weight == 0 || spec.weight > kWeightMax) {
       return refuse(ErrorCode::kInvalidArgument, "group {}: the weight must be from 1 to {}", spec.id, kWeightMax);
     }
-    FLUX_TRY(std::set<NodeId> voters, choose_voters(config(), topology(), state_.silent, spec));
-    const NodeId leader = choose_leader(config(), spec.id, voters);
+    FLUX_TRY(std::set<NodeId> voters, choose_voters(config(), topology(), placer, spec));
+    const NodeId leader = placer.add(voters);
     draft().groups[spec.id] = {.id = spec.id,
                                .weight = spec.weight,
                                .born = next_num(),
@@ -153,6 +155,17 @@ Status on(Transition& transition, const Leave& command) {
   return {};
 }
 
+// Each new group reports this. With a copy of the configuration each time, many new groups would take quadratic time.
+void Transition::mark_serving(GroupId id) {
+  const bool may_change_more = !topology().leader_regions.empty() ||
+                               std::ranges::any_of(state_.plans, [](const auto& each) { return each.second.active(); });
+  if (may_change_more) return void(draft().groups[id].state = GroupState::kServing);
+  ConfigDelta change{.num = next_num(), .groups = {*config().group(id)}};
+  change.groups.front().state = GroupState::kServing;
+  state_.history.push_change(change);
+  forget_stale_scrubs();
+}
+
 Status on(Transition& transition, const Settled& command) {
   const Group* group = transition.config().group(command.group);
   if (!group || !group->alive()) return refuse(ErrorCode::kNotFound, "there is no group {}", command.group);
@@ -165,7 +178,7 @@ Status on(Transition& transition, const Settled& command) {
   GroupProgress& progress = transition.state().progress[command.group];
   if (command.num <= progress.settled) return {};
   progress.settled = command.num;
-  if (group->state == GroupState::kCreating) transition.draft().groups[command.group].state = GroupState::kServing;
+  if (group->state == GroupState::kCreating) transition.mark_serving(command.group);
   end_steps(transition, StepPhase::kDone, [&](const Step& step) {
     const auto* move = std::get_if<MoveShard>(&step.task);
     return move && step.phase == StepPhase::kSettling && is_settled(transition.state(), *move, step.handed_over);

@@ -106,8 +106,9 @@ Status on(Transition& transition, const AddNode& command) {
   }
   const auto present_nodes = std::count_if(nodes.begin(), nodes.end(),
                                            [](const auto& each) { return each.second.state != NodeState::kRemoved; });
-  if (transition.rules() > kVersion0 && present_nodes >= static_cast<ptrdiff_t>(kPresentNodesMax)) {
-    return refuse(ErrorCode::kTooLarge, "a cluster has at most {} nodes", kPresentNodesMax);
+  const size_t nodes_max = transition.rules() < kVersion3 ? kPresentNodesOfVersion2 : kPresentNodesMax;
+  if (transition.rules() > kVersion0 && present_nodes >= static_cast<ptrdiff_t>(nodes_max)) {
+    return refuse(ErrorCode::kTooLarge, "a cluster has at most {} nodes", nodes_max);
   }
   if (nodes.size() >= kNodesMax) return refuse(ErrorCode::kTooLarge, "too many nodes have been added and removed");
   transition.draft().nodes[record.id] = {.record = record, .cores = command.cores};

@@ -194,7 +194,7 @@ Status on(Transition& transition, const Recover& command) {
   State& state = transition.state();
   const api::Timeline& timeline = command.timeline;
   if (timeline.id == api::TimelineId() || timeline.cause != api::Timeline::Cause::kRecovery ||
-      timeline.forks.size() > kGroupsMax + 1) {
+      timeline.forks.size() > transition.groups_max() + 1) {
     return refuse(ErrorCode::kInvalidArgument, "the timeline is not that of a recovery");
   }
   if (timeline.id == state.upkeep.recovery) return {};  // it came twice

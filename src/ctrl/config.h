@@ -15,8 +15,10 @@ namespace flux::ctrl {
 
 // Limits on the state, on its snapshot and on what a decoder accepts. Removed nodes and groups that are gone count.
 inline constexpr size_t kNodesMax = 4'096;
-inline constexpr size_t kPresentNodesMax = 64;  // those that were not removed: all are members of group 0
-inline constexpr size_t kGroupsMax = 4'096;
+inline constexpr size_t kPresentNodesMax = 1'024;  // those that were not removed: all are members of group 0
+inline constexpr size_t kGroupsMax = 16'384;
+inline constexpr size_t kPresentNodesOfVersion2 = 64;
+inline constexpr size_t kGroupsOfVersion2 = 4'096;
 inline constexpr size_t kKeyspacesMax = 1'024;
 inline constexpr size_t kShardsMax = 65'536;  // over all keyspaces
 inline constexpr size_t kNameBytesMax = 255;  // for names and addresses

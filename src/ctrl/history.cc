@@ -38,9 +38,19 @@ Result<std::string_view> History::delta(ConfigNum num) const {
 void History::push(Config next, Limits limits) {
   FLUX_CHECK(next.num == newest_.num + 1);
   FLUX_DCHECK(next.validate().ok(), "{}", next.validate().to_string());
-  deltas_.push_back(to_bytes(diff(newest_, next)));
-  bytes_ += deltas_.back().size();
+  keep(diff(newest_, next), limits);
   newest_ = std::move(next);
+}
+
+void History::push_change(const ConfigDelta& change) {
+  FLUX_CHECK(change.num == newest_.num + 1);
+  keep(change, Limits());
+  apply_delta(newest_, change);
+}
+
+void History::keep(const ConfigDelta& change, Limits limits) {
+  deltas_.push_back(to_bytes(change));
+  bytes_ += deltas_.back().size();
   if (deltas_.size() <= limits.configs && bytes_ <= limits.bytes) return;
   // Folds a quarter at a time, because base_ is encoded again afterwards. The newest change stays whatever its size:
   // caches that are one configuration behind need it.

@@ -36,12 +36,15 @@ class History {
   // REQUIRES: next.num == newest().num + 1, and next is valid.
   void push(Config next, Limits limits);
   void push(Config next) { push(std::move(next), Limits()); }
+  // The same, given the result that diff() would have. It copies no configuration.
+  void push_change(const ConfigDelta& change);
 
   static void fields(auto& self, auto& io) { io(self.base_bytes_, self.deltas_); }
   // Rebuilds the other members after fields() has read the encoded ones.
   Status restore();
 
  private:
+  void keep(const ConfigDelta& change, Limits limits);
   void fold_oldest();
 
   Config base_;

@@ -7,6 +7,7 @@
 #include <numeric>
 
 #include "base/rng.h"
+#include "ctrl/group_placer.h"
 #include "ctrl/ring.h"
 
 namespace flux::ctrl {
@@ -147,6 +148,37 @@ TEST(HandOut, fills_the_emptiest_first) {
   std::vector<Bin> bins(before.bins.begin() + 1, before.bins.end());
   const auto now = after(before, hand_out(bins, items));
   EXPECT_EQ(now, (std::vector<uint64_t>{0, 3, 4, 4}));
+}
+
+// The log of a released controller must lead to the same groups.
+TEST(GroupPlacer, chooses_as_the_functions_for_one_group_do) {
+  for (uint64_t seed = 1; seed <= 200; ++seed) {
+    Rng rng(seed);
+    Config config;
+    api::Topology topology;
+    std::set<NodeId> silent;
+    if (rng.chance(0.5)) config.keyspaces[KeyspaceId(1)] = {};
+    for (NodeId id(1); id.value() <= 12; ++id) {
+      config.nodes[id] = {.record = {.id = id},
+                          .state = rng.chance(0.1) ? NodeState::kDraining : NodeState::kActive,
+                          .cores = static_cast<uint32_t>(rng.between(1, 3)),
+                          .announced = rng.chance(0.7)};
+      if (rng.chance(0.8)) topology.sites[id] = {std::to_string(rng.below(2)), std::to_string(rng.below(3))};
+      if (rng.chance(0.1)) topology.set_role(id, api::NodeRole::kStandby);
+      if (rng.chance(0.1)) silent.insert(id);
+    }
+    std::optional<GroupPlacer> placer;
+    for (GroupId id(1); id.value() <= 20; ++id) {
+      if (!placer || rng.chance(0.1)) placer.emplace(config, silent, topology);
+      const size_t count = rng.between(1, 9);
+      const std::vector<NodeId> chosen = choose_nodes(config, count, {}, silent, topology, {});
+      const std::set<NodeId> voters(chosen.begin(), chosen.end());
+      ASSERT_EQ(placer->choose_voters(count), voters) << seed;
+      const NodeId leader = choose_leader(config, id, voters);
+      ASSERT_EQ(placer->add(voters), leader) << seed;
+      config.groups[id] = {.id = id, .voters = voters, .leader = leader};
+    }
+  }
 }
 
 }  // namespace

@@ -27,6 +27,7 @@ class Transition {
 
   // The version under which the command was logged. A replay must decide as that version did, even where it was wrong.
   ClusterVersion rules() const { return rules_; }
+  size_t groups_max() const { return rules_ < kVersion3 ? kGroupsOfVersion2 : kGroupsMax; }
 
   // Handlers may change everything but the history directly, and only after the last check that can refuse the command.
   State& state() { return state_; }
@@ -63,6 +64,9 @@ class Transition {
   Status check_is_spare(NodeId node) const;
   // Notes that the group's shards change in the draft. REQUIRES: the group is settled, or is created in the draft.
   void changes(GroupId group);
+
+  // Lets a new group serve. Nothing but the steps of active plans may change afterwards.
+  void mark_serving(GroupId id);
 
   // Begins a plan. A plan without steps is done at once. REQUIRES: check_room_for_plan() is OK.
   Status check_room_for_plan() const;

@@ -46,7 +46,7 @@ NodeSet decode_nodes(Decoder& decoder) {
 
 // Stands in the place of the number of voters, if the rules follow. Released decoders refuse so many voters.
 constexpr uint8_t kWithRules = 0x7F;
-static_assert(kWithRules > kMembersMax);
+static_assert(kWithRules > kVotersMax);
 
 void encode_rule(Encoder& encoder, const CommitRule& rule) {
   encoder.u8(static_cast<uint8_t>(rule.mode));
@@ -192,6 +192,8 @@ Status Membership::validate() const {
   if (voters.size() + outgoing.size() + learners.size() > kMembersMax && members().size() > kMembersMax) {
     return refuse(ErrorCode::kInvalidArgument, "too many members");
   }
+  if (std::max(voters.size(), outgoing.size()) > kVotersMax)
+    return refuse(ErrorCode::kInvalidArgument, "too many voters");
   if (contains(kNobody)) return refuse(ErrorCode::kInvalidArgument, "node 0 cannot be a member");
   if (voters.empty() && (!outgoing.empty() || !learners.empty())) {
     return refuse(ErrorCode::kInvalidArgument, "the membership has no voters");

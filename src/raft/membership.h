@@ -20,7 +20,9 @@
 namespace flux::raft {
 
 // Larger groups are refused. This limits messages, quorum arithmetic and what a decoder accepts.
-inline constexpr size_t kMembersMax = 64;
+inline constexpr size_t kMembersMax = 1'024;
+// Before cluster version 3, a decoder takes only so many members.
+inline constexpr size_t kVotersMax = 64;
 inline constexpr size_t kConfigContextBytesMax = 64_KiB;
 
 struct Membership {

@@ -79,8 +79,13 @@ TEST(Membership, what_cannot_be_is_refused) {
 
 TEST(Membership, no_more_members_than_the_limit) {
   Membership many;
-  for (uint64_t node = 1; node <= kMembersMax; ++node) many.voters.insert(NodeId(node));
-  EXPECT_EQ(change_at(many, change_of({{kAddVoter, 100}})).status().code(), ErrorCode::kInvalidArgument);
+  for (uint64_t node = 1; node <= kVotersMax; ++node) many.voters.insert(NodeId(node));
+  Membership more_voters = many;
+  more_voters.voters.insert(NodeId(100));
+  EXPECT_EQ(more_voters.validate().code(), ErrorCode::kInvalidArgument);
+  for (uint64_t node = kVotersMax + 1; node <= kMembersMax; ++node) many.learners.insert(NodeId(node));
+  EXPECT_TRUE(many.validate().ok());
+  EXPECT_EQ(change_at(many, change_of({{kAddVoter, 2'000}})).status().code(), ErrorCode::kInvalidArgument);
 }
 
 TEST(Membership, a_record_survives_the_codec_and_nothing_else_does) {

@@ -17,7 +17,12 @@ class NodeSet {
     for (const NodeId node : nodes) insert(node);
   }
 
-  bool contains(NodeId node) const { return std::ranges::find(nodes_, node) != nodes_.end(); }
+  bool contains(NodeId node) const {
+    constexpr size_t kFew = 16;
+    if (nodes_.size() > kFew) [[unlikely]]
+      return std::ranges::binary_search(nodes_, node);
+    return std::ranges::find(nodes_, node) != nodes_.end();
+  }
   bool empty() const { return nodes_.empty(); }
   size_t size() const { return nodes_.size(); }
   auto begin() const { return nodes_.begin(); }

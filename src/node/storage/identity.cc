@@ -9,6 +9,7 @@
 #include "base/rng.h"
 #include "base/text.h"
 #include "node/storage/sealed.h"
+#include "raft/membership.h"
 
 namespace flux::node {
 namespace {
@@ -40,6 +41,9 @@ Status save_first_fence(env::Fs& fs, const std::string& data_dir, api::TimelineI
 Result<Identity> bootstrap(const StorageOptions& options, uint64_t entropy) {
   std::vector<Founder> founders = options.initial_cluster;
   const bool alone = founders.empty();
+  if (founders.size() > raft::kVotersMax)
+    return invalid_argument(
+        fmt::format("--initial-cluster takes up to {} nodes; start the others with --join", raft::kVotersMax));
   if (alone) founders.push_back({.name = options.name, .address = options.advertise_peer});
   std::sort(founders.begin(), founders.end(), [](const Founder& a, const Founder& b) { return a.name < b.name; });
   Identity identity;
