@@ -41,6 +41,7 @@ struct BenchOptions {
   uint64_t value_size = 128;
   std::string distribution = "uniform";
   std::optional<std::string> command;
+  std::vector<std::string> mix;
   bool load = false;
   bool quiet = false;
   uint64_t seed = 1;
@@ -109,6 +110,7 @@ class Client final : public env::StreamHandler {
   BenchThread& thread_;
   std::unique_ptr<env::Stream> stream_;
   std::deque<Pending> pending_;
+  std::string error_;  // the first one among the replies to the oldest request
   bool logging_in_ = false;
 };
 
@@ -116,7 +118,7 @@ class Client final : public env::StreamHandler {
 class BenchThread {
  public:
   BenchThread(env::Network& network, const BenchOptions& options, const Login& login, std::vector<env::Address> servers,
-              uint64_t number, const Zipf* zipf, BenchCommand read, BenchCommand write)
+              uint64_t number, const Zipf* zipf, BenchCommand read, BenchCommand write, std::vector<BenchOperation> mix)
       : network_(network),
         options_(options),
         login_(login),
@@ -126,7 +128,9 @@ class BenchThread {
         rng_(options.seed + number),
         values_(options.value_size),
         read_(std::move(read)),
-        write_(std::move(write)) {
+        write_(std::move(write)),
+        mix_(std::move(mix)) {
+    for (const BenchOperation& each : mix_) weights_ += each.weight;
     share_ = options.connections / options.threads + (number < options.connections % options.threads ? 1 : 0);
     // --load: this thread's part of the key space, in order.
     next_key_ = options.key_space * number / options.threads;
@@ -150,7 +154,9 @@ class BenchThread {
   void is_ready() {
     if (++ready_ == share_) start();
   }
-  bool next_is_read() { return !options_.load && !options_.command && rng_.unit() < options_.read_ratio; }
+  bool next_is_read() {
+    return !options_.load && !options_.command && mix_.empty() && rng_.unit() < options_.read_ratio;
+  }
   // Returns the number of replies.
   uint64_t append_next(std::string& out, bool read) {
     const uint64_t replies = append_commands(out, read);
@@ -159,6 +165,7 @@ class BenchThread {
     return replies + 1;
   }
   uint64_t append_commands(std::string& out, bool read) {
+    if (!mix_.empty()) return append_of_mix(out);
     if (options_.multi == 0) return append_command(out, read), 1;
     tool::append_request(out, {"MULTI"});
     for (uint64_t i = 0; i < options_.multi; ++i) append_command(out, read);
@@ -167,12 +174,26 @@ class BenchThread {
   }
   void append_command(std::string& out, bool read) {
     uint64_t rank = options_.load ? next_key_++ : 0;
-    (read ? read_ : write_).append(out, [&](BenchCommand::Place place, std::string& word) {
-      if (place == BenchCommand::Place::kValue) return void(word += values_.of(rank));
-      if (place == BenchCommand::Place::kDigit) return word.push_back(static_cast<char>('0' + rng_.below(10)));
-      if (!options_.load) rank = zipf_ != nullptr ? zipf_->draw(rng_) : rng_.below(options_.key_space);
+    fill(out, read ? read_ : write_, rank);
+  }
+  uint64_t append_of_mix(std::string& out) {
+    auto drawn = mix_.begin();
+    for (uint64_t left = rng_.below(weights_); left >= drawn->weight; ++drawn) left -= drawn->weight;
+    uint64_t rank = options_.load ? next_key_++ : draw_rank();
+    for (BenchCommand& command : drawn->commands) fill(out, command, rank);
+    return drawn->commands.size();
+  }
+  uint64_t draw_rank() { return zipf_ != nullptr ? zipf_->draw(rng_) : rng_.below(options_.key_space); }
+  // `rank`: of the newest key.
+  void fill(std::string& out, BenchCommand& command, uint64_t& rank) {
+    using enum BenchCommand::Place;
+    command.append(out, [&](BenchCommand::Place place, std::string& word) {
+      if (place == kValue) return void(word += values_.of(rank));
+      if (place == kDigit) return word.push_back(static_cast<char>('0' + rng_.below(10)));
+      if (place == kKey && !options_.load) rank = draw_rank();
       const fmt::format_int digits(rank);
-      word.append("key:").append(options_.key_size - 4 - digits.size(), '0').append(digits.data(), digits.size());
+      if (place != kRank) word.append("key:").append(options_.key_size - 4 - digits.size(), '0');
+      word.append(digits.data(), digits.size());
     });
   }
   bool wants_more() const {
@@ -281,6 +302,8 @@ class BenchThread {
   const BenchValues values_;
   BenchCommand read_;
   BenchCommand write_;  // or the one of --command
+  std::vector<BenchOperation> mix_;
+  uint64_t weights_ = 0;  // of mix_
   uint64_t next_key_ = 0;
   uint64_t end_key_ = 0;
   uint64_t sent_ = 0;
@@ -326,8 +349,10 @@ size_t Client::on_data(env::Stream&, std::string_view data) {
       thread_.is_ready();
       return next;
     }
+    if (error && error_.empty()) error_ = data.substr(at, next - at);
     if (--pending_.front().replies == 0) {
-      thread_.answered(pending_.front().due, pending_.front().read, error, data.substr(at, next - at));
+      thread_.answered(pending_.front().due, pending_.front().read, !error_.empty(), error_);
+      error_.clear();
       pending_.pop_front();
     }
     at = next;
@@ -377,13 +402,17 @@ Status run_bench(const Common& common, const BenchOptions& options) {
   }
   FLUX_TRY(const BenchCommand read, BenchCommand::parse("GET {key}"));
   FLUX_TRY(const BenchCommand write, BenchCommand::parse(options.command.value_or("SET {key} {value}")));
+  std::vector<BenchOperation> mix;
+  for (const std::string& text : options.mix) {
+    FLUX_TRY(mix.emplace_back(), BenchOperation::parse(text));
+  }
   FLUX_TRY(const std::vector<env::Address> servers, resp_endpoints(common));
   std::unique_ptr<Zipf> zipf;
   if (options.distribution == "zipf") zipf = std::make_unique<Zipf>(options.key_space);
   std::vector<std::unique_ptr<BenchThread>> threads;
   for (uint64_t i = 0; i < options.threads; ++i) {
-    threads.push_back(
-        std::make_unique<BenchThread>(*common.network, options, common.login, servers, i, zipf.get(), read, write));
+    threads.push_back(std::make_unique<BenchThread>(*common.network, options, common.login, servers, i, zipf.get(),
+                                                    read, write, mix));
   }
   std::vector<std::thread> running;
   std::promise<void> finished;
@@ -416,7 +445,8 @@ Status run_bench(const Common& common, const BenchOptions& options) {
     fmt::print("latency from the {} time, in milliseconds\n", options.rate > 0 ? "intended" : "sending");
     Rows rows = {{"", "COUNT", "P50", "P90", "P99", "P99.9", "MAX"}};
     if (tally.reads.count() != 0) rows.push_back(latency_row("GET", tally.reads));
-    if (tally.writes.count() != 0) rows.push_back(latency_row(options.command ? "command" : "SET", tally.writes));
+    if (tally.writes.count() != 0)
+      rows.push_back(latency_row(options.command || !mix.empty() ? "command" : "SET", tally.writes));
     print_table(rows);
   }
   return {};
@@ -461,6 +491,11 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
                    "Send this in place of GET and SET. Each {key} is drawn anew, {value} is that of the key before it, "
                    "and {digit} is one of ten")
       ->excludes("--read-ratio");
+  bench
+      ->add_option("--mix", options->mix,
+                   "Draw each request from these, by weight: '9: GET {key}' '1: GET {key}; SET {same} {value}'. {same} "
+                   "is the key before it, and {rank} its number")
+      ->excludes("--read-ratio", "--command", "--multi");
   bench->add_flag("--load", options->load, "Set every key once, in order, then stop")->excludes("--multi");
   bench->add_flag("--quiet", options->quiet, "Do not show progress");
   bench->callback([&common, &run, options] { run = [&common, options] { return run_bench(common, *options); }; });

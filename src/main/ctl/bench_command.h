@@ -13,10 +13,11 @@ namespace flux::main::ctl {
 
 class BenchCommand {
  public:
-  enum class Place : uint8_t { kKey, kValue, kDigit };
+  enum class Place : uint8_t { kKey, kValue, kDigit, kSameKey, kRank };
 
   // Spaces part the words. Other braces than those of places are text, as in hashtags. kInvalidArgument: no words.
-  static Result<BenchCommand> parse(std::string_view text);
+  // The places after `last` are text, too.
+  static Result<BenchCommand> parse(std::string_view text, Place last = Place::kDigit);
 
   // Appends the request in RESP. `fill` appends what stands in a place, and is called in their order.
   void append(std::string& out, absl::FunctionRef<void(Place, std::string& word)> fill);
@@ -28,6 +29,15 @@ class BenchCommand {
   };
   std::vector<Word> words_;
   std::string word_;  // that is being made
+};
+
+// Commands that are sent together, and count as one request: `95: GET {key} ; SET {same} {value}`.
+struct BenchOperation {
+  // The weight may be left out. kInvalidArgument: a command has no words, or the weight is out of range.
+  static Result<BenchOperation> parse(std::string_view text);
+
+  uint64_t weight = 1;
+  std::vector<BenchCommand> commands;
 };
 
 }  // namespace flux::main::ctl

@@ -28,5 +28,22 @@ TEST(BenchCommand, a_command_without_words_is_refused) {
   EXPECT_EQ(BenchCommand::parse("  ").status().code(), ErrorCode::kInvalidArgument);
 }
 
+TEST(BenchCommand, the_places_of_a_mix_are_text_in_a_lone_command) {
+  EXPECT_EQ(request_of("GET {same};"), "*2\r\n$3\r\nGET\r\n$7\r\n{same};\r\n");
+}
+
+TEST(BenchCommand, an_operation_has_a_weight_and_commands) {
+  Result<BenchOperation> operation = BenchOperation::parse(" 95: GET a:{key};TTL {same}{rank} ");
+  ASSERT_EQ(operation->commands.size(), 2U);
+  EXPECT_EQ(operation->weight, 95U);
+  std::string out;
+  operation->commands[1].append(out,
+                                [](auto place, std::string& word) { word += "KVDSR"[static_cast<size_t>(place)]; });
+  EXPECT_EQ(out, "*2\r\n$3\r\nTTL\r\n$2\r\nSR\r\n");
+  EXPECT_EQ(BenchOperation::parse("GET a:b")->weight, 1U);
+  for (const char* bad : {"", "5:", "0: GET k", "0.5: GET k", "GET k;;GET k"})
+    EXPECT_EQ(BenchOperation::parse(bad).status().code(), ErrorCode::kInvalidArgument) << bad;
+}
+
 }  // namespace
 }  // namespace flux::main::ctl
