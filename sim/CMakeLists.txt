@@ -16,7 +16,7 @@ add_library(flux_trial STATIC
   disaster.cc draws.cc seed_features.cc trial.cc
   actors/archive.cc actors/backup_agent.cc actors/cache_client.cc actors/cast.cc actors/command_client.cc
   actors/command_source.cc actors/deadline_client.cc actors/examiner.cc actors/gateway.cc actors/hoarder.cc
-  actors/index_clients.cc actors/model.cc actors/queue_clients.cc
+  actors/index_clients.cc actors/model.cc actors/pipeliner.cc actors/queue_clients.cc
   actors/receipt_client.cc actors/resp_connection.cc actors/restorer.cc actors/restricted_client.cc actors/roller.cc
   actors/scrubber.cc actors/site_keepers.cc actors/swapper.cc actors/tracking_client.cc actors/undoer.cc)
 flux_build_as(flux_trial test)
@@ -31,7 +31,7 @@ if(NOT FLUX_SANITIZE)
 endif()
 
 if(FLUX_TESTS)
-  add_executable(cost cost.cc scenario.cc)
+  add_executable(cost cost.cc pipelines.cc scenario.cc)
   target_link_libraries(cost PRIVATE flux_sim GTest::gtest)
   flux_test(sim
     SOURCES actors/command_source_test.cc network_contract_test.cc sim_test.cc
@@ -61,6 +61,11 @@ if(FLUX_TESTS)
     SOURCES scenario.cc scenario_eviction_test.cc scenario_shards.cc scenario_transactions_test.cc
     DEPS sim
     LABEL sim)
+  flux_test(scenario_scale
+    SOURCES pipeline_budget_test.cc pipelines.cc scenario.cc scenario_many_nodes_test.cc
+    DEPS sim
+    LABEL sim
+    TIMEOUT 1500)
   flux_test(scenario
     SOURCES scenario.cc scenario_shards.cc budget_test.cc scenario_client_test.cc scenario_disk_test.cc scenario_groups_test.cc scenario_keyspaces_test.cc scenario_move_rate_test.cc
       scenario_requests_test.cc scenario_scripts_test.cc scenario_shards_test.cc scenario_snapshot_test.cc scenario_test.cc scenario_trouble_test.cc

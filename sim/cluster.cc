@@ -86,6 +86,10 @@ Knobs Knobs::draw(Rng rng) {
   if (rng.chance(0.3)) node.apply_bytes_max = rng.between(1, 100);
   node.lost_after = rng.chance(0.5) ? Micros() : micros(1'000'000, 15'000'000);
   node.rocksdb_cache_bytes = uint64_t{1} << rng.between(15, 21);
+  if (rng.chance(0.3)) {
+    node.mesh_nodes_max = static_cast<uint32_t>(rng.below(4));
+    node.link_unused_max = micros(3'000'000, 15'000'000);
+  }
   return knobs;
 }
 

@@ -1,23 +1,34 @@
 // Sends requests to a simulated cluster of three nodes, 64 at a time: "cost set 10000". tests/instructions.py counts
-// what they cost. "feed" are SETs in a keyspace with a change feed, and "run" SETs in pipelines of 16.
+// what they cost. "feed" are SETs in a keyspace with a change feed, and "run" SETs in pipelines of 16. The loads of
+// pipelines.h go through a RESP door.
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
 #include <string_view>
 
 #include "base/check.h"
-#include "scenario.h"
+#include "pipelines.h"
 
 using namespace flux;
 
 int main(int argc, char** argv) {
   const std::string_view request = argc == 3 ? argv[1] : "";
-  if (request != "set" && request != "get" && request != "feed" && request != "run") {
-    std::fprintf(stderr, "Usage: cost set|get|feed|run NUMBER\n");
+  const auto* const mixed = std::ranges::find(sim::kMixedLoads, request, &sim::MixedLoad::name);
+  const bool is_mixed = mixed != std::end(sim::kMixedLoads);
+  if (!is_mixed && request != "set" && request != "get" && request != "feed" && request != "run") {
+    std::fprintf(stderr, "Usage: cost set|get|feed|run|LOAD NUMBER\n");
     return 2;
   }
   sim::Nodes nodes(91, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 64_MiB; });
   const size_t leader = nodes.wait_leader();
   nodes.settle();
+  static constexpr size_t kPipeline = 16;
+  const size_t count = std::strtoul(argv[2], nullptr, 10);
+  if (is_mixed) {
+    sim::PipelineClient client(nodes, leader);
+    for (size_t sent = 0; sent < count; sent += 100) client.send(mixed->commands, 100);
+    return 0;
+  }
   if (request == "feed") {
     const api::SetFeed begin{.keyspace = std::string(api::kDefaultKeyspaceName), .limits = api::FeedLimits()};
     FLUX_CHECK(nodes.change(leader, begin).status.ok());
@@ -41,7 +52,6 @@ int main(int argc, char** argv) {
       return true;
     };
   };
-  static constexpr size_t kPipeline = 16;
   const auto run = [&](size_t number) -> sim::Nodes::Answered {
     const auto answers = std::make_shared<size_t>(0);
     nodes.in_turn(leader, [&] {
@@ -60,7 +70,6 @@ int main(int argc, char** argv) {
     return [answers] { return *answers == kPipeline; };
   };
   nodes.send_all(1'000, 64, set);
-  const size_t count = std::strtoul(argv[2], nullptr, 10);
   if (request == "run") return nodes.send_all(count / kPipeline, 64 / kPipeline, run), 0;
   nodes.send_all(count, 64, request == "get" ? std::function(get) : set);
 }

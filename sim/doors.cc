@@ -32,7 +32,8 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
                       .sentinel = {.node = node.identity().name},
                       .nodes = {.self = node.identity().node,
                                 .others = std::bind_front(&node::Node::other_nodes, &node),
-                                .call = std::bind_front(&node::Node::call_door, &node)}})
+                                .call = std::bind_front(&node::Node::call_door, &node),
+                                .multicast = std::bind_front(&node::Node::multicast, &node)}})
               .value();
   const node::Identity& self = node.identity();
   wire_ =

@@ -46,6 +46,17 @@ Replies RespConnection::ask_all(const std::vector<Words>& commands) {
   return replies;
 }
 
+Replies RespConnection::trickle(const std::vector<Words>& commands, Micros pause_max) {
+  size_t sent = 0;
+  while (sent < commands.size() && (sent == 0 || socket_.is_open()) && send({commands[sent]})) {
+    ++sent;
+    actor_.sleep(Micros(rng_.below(static_cast<uint64_t>(pause_max.count()))));
+  }
+  Replies replies = receive(sent, patience_);
+  replies.resize(commands.size(), made_error("NOTSENT there is no connection"));
+  return replies;
+}
+
 RespReply RespConnection::insist(const Words& command) {
   RespReply reply = made_error("NOTSENT the run is over");
   actor_.insist("an answer to " + absl::StrJoin(command, " "), [&] { return !is_refusal(reply = ask(command)); });

@@ -28,6 +28,8 @@ class RespConnection {
   RespReply ask(const Words& command) { return ask_all({command}).front(); }
   // Sends the commands as a pipeline. After a refusal, and now and then, the next ones go to another node.
   Replies ask_all(const std::vector<Words>& commands);
+  // The same, but the commands leave one by one, each after a pause of up to `pause_max`.
+  Replies trickle(const std::vector<Words>& commands, Micros pause_max);
   // Repeats the command until it is not refused: see Actor::insist().
   RespReply insist(const Words& command);
   // The two halves of ask_all(). send() returns false if there is no connection.

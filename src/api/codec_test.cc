@@ -377,5 +377,20 @@ TEST(RequestCodec, a_run_is_short_and_has_only_plain_writes) {
   }
 }
 
+TEST(RequestCodec, a_mixed_run_has_only_commands_with_one_key) {
+  const Command commands[] = {Look{.key = "k"}, SetExpiry{.key = "k"}, Copy{.source = "k", .destination = "l"}};
+  std::string bytes;
+  EXPECT_FALSE(append_request(bytes, {.commands = commands, .mixed_run = MixedRun()}).ok());
+  EXPECT_FALSE(append_request(bytes, {.commands = {commands, 2}, .session = {1, 1}, .mixed_run = MixedRun()}).ok());
+  ASSERT_TRUE(append_request(bytes, {.commands = {commands, 2}, .mixed_run = MixedRun{1}}).ok());
+  DecodedRequest decoded;
+  ASSERT_TRUE(decode_one_request(bytes, decoded).ok());
+  EXPECT_EQ(decoded.version, kVersion3);
+  EXPECT_EQ(decoded.commands.size(), 2U);
+  EXPECT_EQ(decoded.view().mixed_run.value().firm_commands, 1U);
+  bytes[bytes.size() - 2] = 3;
+  EXPECT_EQ(decode_one_request(bytes, decoded).code(), ErrorCode::kCorruption);
+}
+
 }  // namespace
 }  // namespace flux::api

@@ -166,4 +166,18 @@ inline bool fits_run(const Command& command) {
   return is_plain && !returns_value(command);
 }
 
+template <typename... Kinds>
+bool is_one_of(const Command& command) {
+  return (std::holds_alternative<Kinds>(command) || ...);
+}
+
+// Whether the command may be part of a mixed run: it reads or writes one key. Logs depend on this.
+inline bool fits_mixed_run(const Command& command) {
+  if (const auto* operation = std::get_if<Operation>(&command))
+    return operation->has(Operation::kWrites) && !operation->has(Operation::kReadsAnyKey) &&
+           only_key_of(operation->keys);
+  return is_one_of<Look, Put, Delete, Increment, IncrementFloat, Append, SetRange, SetExpiry, HashPut, HashDelete,
+                   HashIncrement, SetBits>(command);
+}
+
 }  // namespace flux::api

@@ -73,6 +73,14 @@ enum class CrossGroup : uint8_t {
 };
 constexpr CrossGroup last_of(CrossGroup) { return CrossGroup::kOrdered; }
 
+// Makes a request a mixed run: reads and writes of one key each, which take effect in order, each at its own version
+// (docs/design/0002-read-write-order.md). A leader refuses the whole run with kTooLarge if it is much work. So the
+// caller must send no later write of the lane to that group until it has the answer. REQUIRES: cluster version 3.
+struct MixedRun {
+  // The leader makes room for the reads among so many first commands. A later read may get the result kOverloaded.
+  uint32_t firm_commands = 0;
+};
+
 // Commands that take effect together or not at all, in order, at one version.
 struct WriteRequest {
   std::span<const Command> commands;
@@ -95,6 +103,7 @@ struct WriteRequest {
   CrossGroup cross_group = CrossGroup::kDefault;
   // For the pop of a blocked client: the number that the leader gave its offer (types/await.h). 0: none.
   uint64_t offer = 0;
+  std::optional<MixedRun> mixed_run = {};
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.
@@ -254,8 +263,8 @@ class KvService {
   virtual CrossGroup cross_group() const { return CrossGroup::kDefault; }
   // Sends the writes that wait for a run. The caller of such a write must call this before it returns to the loop.
   virtual void send_runs() {}
-  // The group that serves a key now, so that callers can join reads that would go the same way. nullopt: not known, or
-  // nothing would be gained.
+  // The group that serves a key now, so that callers can join requests that would go the same way. nullopt: not known,
+  // or nothing would be gained.
   virtual std::optional<GroupId> group_for_run(KeyspaceRef, std::string_view /*key*/) const { return std::nullopt; }
 };
 

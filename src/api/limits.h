@@ -38,6 +38,7 @@ static_assert(kEntryBytesMax <= 32_MiB, "an entry must fit the log's and the con
 // An entry also ends when its commands will copy about this many bytes of values. COPY has a few bytes in the log,
 // but writes a whole value. As many bytes of an entry's reads are answered; the others run again outside the log.
 inline constexpr size_t kEntryWorkTarget = 4_MiB;
+inline constexpr size_t kMixedRunCommandsMax = 4'096;
 
 // The values of one reply.
 inline constexpr size_t kReplyBytesMax = 512_MiB;

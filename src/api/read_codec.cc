@@ -77,9 +77,22 @@ bool append_looks(const ReadRequest& request, std::vector<Command>& commands) {
 
 CommandResult look_result(const Item& item, WallMillis clock) {
   CommandResult result{.had_value = item.found, .integer = static_cast<int64_t>(clock.value())};
+  if (!item.found) return result;
+  constexpr size_t kHeadBytesMax = 24;
+  if (!item.value.empty()) result.value.reserve(item.value.size() + kHeadBytesMax);
   FieldWriter writer(result.value);
-  if (item.found) writer(from_zero(item.type), fixed(item.version), item.deadline, item.value);
+  writer(from_zero(item.type), fixed(item.version), item.deadline, item.value);
   return result;
+}
+
+Status read_look_result(const CommandResult& result, Item& item, WallMillis& clock) {
+  if (result.code != ErrorCode::kOk) return {result.code, result.value};
+  clock = WallMillis(static_cast<uint64_t>(result.integer));
+  item.found = result.had_value;
+  Decoder decoder(result.value);
+  FieldReader reader(decoder);
+  if (item.found) reader(from_zero(item.type), fixed(item.version), item.deadline, item.value);
+  return decoder.finish("the result of a read in the log");
 }
 
 OwnedRead::Kind OwnedRead::kind_of(const GetRequest& get) {
@@ -354,18 +367,10 @@ void OwnedReadReply::assign(std::span<const CommandResult> results) {
   for (const CommandResult& result : results) bytes += result.value.size();
   storage_.reserve(bytes);  // so that views stay valid while it grows
   for (const CommandResult& result : results) {
-    if (result.code != ErrorCode::kOk) {
-      reply_.status = Status(result.code, result.value);
-      return;
-    }
-    reply_.clock = WallMillis(static_cast<uint64_t>(result.integer));
     Item& item = items_.emplace_back();
-    item.found = result.had_value;
-    Decoder decoder(keep(result.value));
-    FieldReader reader(decoder);
-    if (item.found) reader(from_zero(item.type), fixed(item.version), item.deadline, item.value);
-    reply_.status = decoder.finish("the result of a read in the log");
+    reply_.status = read_look_result(result, item, reply_.clock);
     if (!reply_.status.ok()) return;
+    item.value = keep(item.value);
   }
   reply_.items = items_;
 }

@@ -18,6 +18,8 @@ namespace flux::api {
 bool append_looks(const ReadRequest& request, std::vector<Command>& commands);
 // The result of a Look that has found `item` at the time `clock`.
 CommandResult look_result(const Item& item, WallMillis clock);
+// The reverse. The item points into the result. Returns the error of the Look, or kCorruption.
+Status read_look_result(const CommandResult& result, Item& item, WallMillis& clock);
 
 // A read request that owns its keys.
 class OwnedRead {

@@ -65,15 +65,18 @@ enum class Op : uint8_t {
   kTxnStep = 38,
   kUseKeyspace = 39,
   kOffer = 40,
+  kMixedRun = 41,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
 using VersionsByByte = std::array<ClusterVersion, 256>;
-constexpr VersionsByByte kOperationVersions = [] {
+constexpr VersionsByByte versions_by_byte(Numbering numbering) {
   VersionsByByte versions;
-  for (size_t op = 0; op < versions.size(); ++op) versions[op] = version_of(Numbering::kOperation, op);
+  for (size_t number = 0; number < versions.size(); ++number) versions[number] = version_of(numbering, number);
   return versions;
-}();
+}
+constexpr VersionsByByte kOperationVersions = versions_by_byte(Numbering::kOperation);
+constexpr VersionsByByte kAspectVersions = versions_by_byte(Numbering::kReadAspect);
 constexpr VersionsByByte kFlagsVersions = [] {
   VersionsByByte versions;
   for (size_t flags = 1; flags < versions.size(); ++flags) {
@@ -109,7 +112,7 @@ Status too_many_bytes(size_t most) {
 
 // The version of the numbers inside a command.
 ClusterVersion inner_version_of(const Command& command) {
-  if (const auto* look = std::get_if<Look>(&command)) return version_of(Numbering::kReadAspect, look->query.aspect);
+  if (const auto* look = std::get_if<Look>(&command)) return kAspectVersions[static_cast<uint8_t>(look->query.aspect)];
   const auto* restore = std::get_if<Restore>(&command);
   return restore != nullptr ? version_of(Numbering::kValueType, restore->type) : kVersion0;
 }
@@ -431,6 +434,7 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       command = ShardChange{.bytes = d.bytes()};
       return {};
     case Op::kRun:
+    case Op::kMixedRun:
       return Status(ErrorCode::kCorruption, "the mark of a run is not its last command");
     case Op::kOffer:
       return Status(ErrorCode::kCorruption, "the offer of a request is not its last command");
@@ -462,8 +466,21 @@ bool is_valid_run(const DecodedRequest& run, uint8_t flags) {
          std::ranges::all_of(run.commands, fits_run);
 }
 
+bool is_valid_mixed_run(const WriteRequest& run) {
+  return !run.all_or_nothing && run.session.client == 0 && run.offer == 0 && !run.commands.empty() &&
+         run.commands.size() <= kMixedRunCommandsMax && run.mixed_run->firm_commands <= run.commands.size() &&
+         std::ranges::all_of(run.commands, fits_mixed_run);
+}
+
+bool is_mark(Op op) { return op == Op::kRun || op == Op::kOffer || op == Op::kMixedRun; }
+
 // The last operation of a request may say something about the others.
 void decode_mark(Decoder& decoder, Op op, uint8_t flags, DecodedRequest& request) {
+  if (op == Op::kMixedRun) {
+    request.mixed_run = MixedRun{.firm_commands = decoder.u16()};
+    if (!is_valid_mixed_run(request.view())) decoder.fail();
+    return;
+  }
   request.is_run = op == Op::kRun;
   if (!request.is_run) request.offer = decoder.varint();
   const bool is_valid =
@@ -503,11 +520,11 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
   request.commands.resize(count);
   request.has_scripts = request.is_run = false;
   request.offer = 0;
+  request.mixed_run.reset();
   for (Command& command : request.commands) {
     const uint8_t op = decoder.u8();
     request.version = std::max(request.version, kOperationVersions[op]);
-    if ((op == static_cast<uint8_t>(Op::kRun) || op == static_cast<uint8_t>(Op::kOffer)) &&
-        &command == &request.commands.back()) {
+    if (is_mark(static_cast<Op>(op)) && &command == &request.commands.back()) {
       request.commands.pop_back();
       decode_mark(decoder, static_cast<Op>(op), flags, request);
       break;
@@ -593,6 +610,7 @@ Status append_request(std::string& out, const WriteRequest& request) {
   if (!fits(request.branches, request.commands)) {
     return Status(ErrorCode::kInvalidArgument, "the comparisons of a transaction are not its first commands");
   }
+  if (request.mixed_run && !is_valid_mixed_run(request)) return invalid_argument("the request cannot be a mixed run");
   const size_t start = out.size();
   Encoder encoder(out);
   encoder.u32(0);
@@ -612,7 +630,7 @@ Status append_request(std::string& out, const WriteRequest& request) {
   }
   if (request.trace) append_trace(encoder, *request.trace);
   const bool has_offer = request.offer != 0 && may_use_offer(request.commands);
-  encoder.varint(request.commands.size() + (has_offer ? 1 : 0));
+  encoder.varint(request.commands.size() + (has_offer || request.mixed_run ? 1 : 0));
   Status status;
   for (const Command& command : request.commands) {
     status = check_limits(command);
@@ -634,8 +652,23 @@ Status append_request(std::string& out, const WriteRequest& request) {
     return status;
   }
   if (has_offer) encoder.u8(static_cast<uint8_t>(Op::kOffer)), encoder.varint(request.offer);
+  if (request.mixed_run) {
+    encoder.u8(static_cast<uint8_t>(Op::kMixedRun));
+    encoder.u16(static_cast<uint16_t>(request.mixed_run->firm_commands));
+  }
   put_fixed_at(out.data() + start, static_cast<uint32_t>(out.size() - start - kSizeBytes));
   return {};
+}
+
+void append_bare_command(std::string& out, const Command& command) {
+  Encoder encoder(out);
+  encode_command(encoder, command);
+}
+
+Status decode_bare_commands(std::string_view bytes, std::vector<Command>& commands) {
+  Decoder decoder(bytes);
+  while (decoder.remaining() > 0) FLUX_RETURN_IF_ERROR(decode_command(decoder, decoder.u8(), commands.emplace_back()));
+  return decoder.finish("a list of commands");
 }
 
 RunEncoder::RunEncoder(KeyspaceRef keyspace) {

@@ -11,6 +11,7 @@
 //   origin   node (4) | number (8)
 //   command  op (1) | fields in the order of the structs in api/command.h: varints, and strings with a varint length
 //            In a run, the last command is op 36 without fields. If there is an offer, it is op 40 with its number.
+//            In a mixed run, it is op 41 with the number of firm commands.
 #pragma once
 
 #include <optional>
@@ -30,6 +31,11 @@ namespace flux::api {
 // Appends one encoded request. If a key, a value or the request exceeds its limits, returns kInvalidArgument or
 // kTooLarge and leaves `out` unchanged.
 Status append_request(std::string& out, const WriteRequest& request);
+
+// Appends a command without a request around it, and checks no limit.
+void append_bare_command(std::string& out, const Command& command);
+// Appends the commands of such bytes. They point into the bytes.
+Status decode_bare_commands(std::string_view bytes, std::vector<Command>& commands);
 
 // Encodes a run: a request whose commands take effect as if each were a request of its own, with its own version. If a
 // command is refused, its result has the error.
@@ -79,6 +85,7 @@ struct DecodedRequest {
   std::optional<Origin> origin;
   uint64_t offer = 0;
   ClusterVersion version;  // the lowest one that has all its operations and flags
+  std::optional<MixedRun> mixed_run = {};
 
   WriteRequest view() const {
     return {.commands = commands,
@@ -87,7 +94,8 @@ struct DecodedRequest {
             .branches = branches,
             .session = session,
             .trace = trace,
-            .offer = offer};
+            .offer = offer,
+            .mixed_run = mixed_run};
   }
 };
 

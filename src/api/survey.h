@@ -107,12 +107,13 @@ struct NodeReport {
   std::vector<ShownLock> locks;                  // the oldest ones of each group that the node leads
   bool has_old_rocksdb = false;                  // since cluster version 3
   std::optional<LongestTurn> longest_turn = {};  // likewise
+  bool lacks_workers = false;                    // likewise: they are busy, and the node has cores to spare
   static void fields(auto& self, auto& io) {
     bool has_turn = self.longest_turn.has_value();
     io(self.release, self.version_max, self.uptime_seconds, self.memory_bytes, self.memory_max_bytes,
        self.disk_free_bytes, self.usual_sync_p99_us, self.certificate_expires, self.http_address,
        flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs, self.has_old_rocksdb,
-             has_turn),
+             has_turn, self.lacks_workers),
        self.exposure, self.closed, self.halted, self.led, self.lags, self.samples, self.loads, self.slow, self.locks);
     if (!has_turn) return;
     if constexpr (!std::is_const_v<std::remove_reference_t<decltype(self)>>) self.longest_turn.emplace();

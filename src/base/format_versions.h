@@ -96,7 +96,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kControllerState, 9, 9, kVersion3},      // with the configurations that recoveries have kept
     {Numbering::kShardCommand, 22, 22, kVersion3},       // add shards
     {Numbering::kIndexFieldFlag, 2, 3, kVersion3},       // indexes missing, indexes empty
-    {Numbering::kOperation, 40, 40, kVersion3},          // offer
+    {Numbering::kOperation, 40, 41, kVersion3},          // offer, mixed run
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

@@ -147,7 +147,8 @@ Result<std::vector<WritePart>> split_write(const RoutingMap& map, const api::Wri
     }
   }
   if (parts.empty() || parts.contains(kNoGroup)) return unowned();
-  if (parts.size() > 1 && (request.all_or_nothing || request.branches.any())) return crosses(request.keyspace);
+  if (parts.size() > 1 && (request.all_or_nothing || request.branches.any() || request.mixed_run))
+    return crosses(request.keyspace);
   std::vector<WritePart> all;
   for (auto& [group, part] : parts) all.push_back(std::move(part));
   return all;

@@ -182,11 +182,11 @@ TEST_F(DiagnosisTest, nodes_are_judged_at_their_limits) {
   report(2).usual_sync_p99_us = 50'000;
   report(2).certificate_expires = WallMillis(kNowMs + 30 * kDayMs);
   report(2).skips_syncs = true;
-  report(2).has_old_rocksdb = true;
+  report(2).has_old_rocksdb = report(2).lacks_workers = true;
   report(2).longest_turn->millis = 150;
   report(1).lags[NodeId(2)].micros = 5'000'000;
   EXPECT_THAT(kinds(), ElementsAre("disk_low", "slow_disk", "memory_full", "certificate", "lagging_replica",
-                                   "long_turn", "old_rocksdb", "unsafe_sync"));
+                                   "long_turn", "old_rocksdb", "unsafe_sync", "few_workers"));
   EXPECT_EQ(diagnose(facts).state, State::kWell);
   report(2).certificate_expires = WallMillis(kNowMs - 1);
   EXPECT_EQ(first().title, "A certificate of n2 has expired") << "what is critical comes first";

@@ -106,6 +106,14 @@ void find_in_settings(const std::string& name, const api::NodeReport& report, Fi
                                  "later one can be had, and restart the node with that build.",
                         .command = "./x package"});
   }
+  if (report.lacks_workers) {
+    findings.push_back({.kind = "few_workers",
+                        .severity = Severity::kNotice,
+                        .title = fmt::format("The workers of {} are busy, and it has cores to spare", name),
+                        .cause = "Restart the node with more workers. One worker does all writes of a group, so these "
+                                 "also need more groups ('fluxctl group add').",
+                        .command = "fluxkv server --config FILE --workers auto"});
+  }
   if (!report.skips_syncs) return;
   findings.push_back({.kind = "unsafe_sync",
                       .severity = Severity::kWarning,

@@ -60,6 +60,12 @@ void Caller::write(const api::WriteRequest& request, api::WriteDone done) {
   });
 }
 
+std::optional<GroupId> Caller::group_for_run(api::KeyspaceRef keyspace, std::string_view key) const {
+  const GroupId group =
+      context_.client.group_of(api::ReadRequest{.what = api::GetRequest{.keys = {&key, 1}}, .keyspace = keyspace});
+  return group != kNoGroup ? std::optional(group) : std::nullopt;
+}
+
 void Caller::read(const api::ReadRequest& request, api::ReadDone done) {
   api::KvService& first = is_identified_ ? static_cast<api::KvService&>(cache_) : coalescer_;
   first.read(request,

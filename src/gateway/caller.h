@@ -98,6 +98,7 @@ class Caller final : public server::Caller,
  private:
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
+  std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
   void send(const server::RelayRequest& request, server::RelayDone done) override {
     context_.client.relay(write_fields(request), client_.login(), std::move(done));
   }

@@ -116,10 +116,16 @@ bool BatchRun::is_spoiled(const std::string& encoded_key) {
 
 Result<api::WriteReply> BatchRun::run_whole(const api::DecodedRequest& request) {
   api::WriteReply reply;
-  if (!request.is_run) FLUX_RETURN_IF_ERROR(run_one(request, reply));
-  for (size_t i = 0; request.is_run && i < request.commands.size(); ++i) {
+  const bool is_run = request.is_run || request.mixed_run;
+  if (request.mixed_run && state_.epoch.is_importing(request.keyspace.id))
+    return nothing_written(ErrorCode::kPrecondition, "the keyspace is being imported");
+  if (!is_run) FLUX_RETURN_IF_ERROR(run_one(request, reply));
+  for (size_t i = 0, work = 0; is_run && i < request.commands.size(); ++i) {
     api::WriteReply one;
     FLUX_RETURN_IF_ERROR(run_one({.keyspace = request.keyspace, .commands = {request.commands[i]}}, one));
+    work += state_.entry.returned_bytes + state_.entry.written_bytes;
+    if (request.mixed_run && work > api::kEntryWorkTarget)
+      return nothing_written(ErrorCode::kTooLarge, "the mixed run is too much work");
     reply.results.push_back(std::move(one.results.front()));
   }
   reply.position = {.group = setting_.coordinator, .index = {}, .version = version_};

@@ -325,9 +325,12 @@ void Draft::erase_parts(std::string_view encoded_key, std::string_view prefix, b
 
 void Draft::release_parts(std::string_view encoded_key, const Record& old, const Record* record) {
   if (cause_ == api::ChangeCause::kMove) return;
+  if (record != nullptr && record->is_spread) {
+    const Result<CollectionHead> before = read_head(old), after = read_head(*record);
+    if (before.ok() && after.ok() && before->body == after->body) return;  // the new record takes the parts over
+  }
   const std::string prefix = parts_prefix(encoded_key, old);
-  const bool is_taken_over = record != nullptr && parts_prefix(encoded_key, *record) == prefix;
-  if (prefix.empty() || is_taken_over) return;
+  if (prefix.empty()) return;
   erase_parts(encoded_key, prefix, types::Pages::summary_of(old).parts_ever > kFewParts);
 }
 

@@ -45,24 +45,32 @@ Result<api::WriteReply> reply_of(const api::Effects& effects) {
 
 // Asks the engine for the keys of all requests at once, so that their cache misses overlap.
 void Executor::prefetch(std::span<const api::DecodedRequest> requests) {
-  size_t count = 0;
-  std::array<std::string_view, 2 * kWindow> keys;  // the last request may reach beyond the window
+  window_key_count_ = 0;
   for (size_t i = 0; i < requests.size(); ++i) {
-    first_key_[i] = count;
-    for (const api::Command& command : requests[i].commands) {
-      const api::CommandScope scope = api::scope_of(command);
-      for (const api::KeyAccess& each : scope.keys()) {
-        if (count == keys.size()) break;
-        EncodedKey& key = window_keys_[count];
-        key.of = each.key;
-        key.bytes.clear();
-        api::append_encoded_key(key.bytes, requests[i].keyspace, each.key);
-        keys[count++] = key.bytes;
-      }
+    first_key_[i] = window_key_count_;
+    add_to_window(requests[i].keyspace, requests[i].commands);
+  }
+  prefetch_window();
+}
+
+inline void Executor::add_to_window(api::KeyspaceRef keyspace, std::span<const api::Command> commands) {
+  for (const api::Command& command : commands) {
+    const api::CommandScope scope = api::scope_of(command);
+    for (const api::KeyAccess& each : scope.keys()) {
+      if (window_key_count_ == window_keys_.size()) return;
+      EncodedKey& key = window_keys_[window_key_count_++];
+      key.of = each.key;
+      key.bytes.clear();
+      api::append_encoded_key(key.bytes, keyspace, each.key);
     }
   }
-  window_key_count_ = count;
-  if (count > 1) state_.engine.prefetch(Family::kData, std::span(keys).first(count));
+}
+
+void Executor::prefetch_window() {
+  if (window_key_count_ < 2) return;
+  std::array<std::string_view, 2 * kWindow> keys;  // the last request may reach beyond the window
+  for (size_t i = 0; i < window_key_count_; ++i) keys[i] = window_keys_[i].bytes;
+  state_.engine.prefetch(Family::kData, std::span(keys).first(window_key_count_));
 }
 
 Status Executor::run(const api::DecodedRequest& request, Version version, api::WriteReply& reply) {
@@ -152,17 +160,18 @@ Status Executor::run_commands(std::span<const api::Command> commands, api::Branc
 
 // The read has no effect, and does not count towards the limits of its entry. So each replica may leave it out.
 Status Executor::run_read(const api::DecodedRequest& request, Version version, api::WriteReply& reply) {
-  const bool is_wanted =
-      state_.entry.reader == kNobody || (request.origin && state_.entry.reader == request.origin->node);
-  if (!is_wanted || state_.entry.read_bytes > api::kEntryWorkTarget) {
+  if (!wants_reads_of(request) || state_.entry.read_bytes > api::kEntryWorkTarget) {
     reply.status = Status(ErrorCode::kOverloaded, std::string(kTooMuch));
     return {};
   }
+  return count_read(request.commands.front(), version, reply.results.emplace_back(), state_.entry.read_bytes);
+}
+
+Status Executor::count_read(const api::Command& look, Version version, api::CommandResult& result, size_t& read_bytes) {
   const size_t written = std::exchange(state_.entry.written_bytes, 0);
-  api::CommandResult& result = reply.results.emplace_back();
-  Status status = apply_command(request.commands.front(), version, result);
-  state_.entry.read_bytes += std::exchange(state_.entry.written_bytes, written);
-  state_.entry.read_bytes += result.code == ErrorCode::kTooLarge ? api::kAnswerBytesMax : result.value.size();
+  Status status = apply_command(look, version, result);
+  read_bytes += std::exchange(state_.entry.written_bytes, written);
+  read_bytes += result.code == ErrorCode::kTooLarge ? api::kAnswerBytesMax : result.value.size();
   return status;
 }
 
@@ -298,6 +307,49 @@ Status Executor::run_in_run(const api::Command& command, api::CommandResult& res
     result = {.code = refusal.code(), .value = refusal.message()};
   }
   return {};
+}
+
+Status Executor::begin_mixed_run(const api::DecodedRequest& run) {
+  set_keyspace(run.keyspace);
+  if (state_.epoch.is_restoring() || state_.epoch.is_importing(keyspace_.id)) {
+    state_.entry.has_diverged = true;
+    return {ErrorCode::kPrecondition, "a keyspace takes no mixed run while it is being loaded"};
+  }
+  const size_t first_key = next_key_;
+  Status refusal = state_.sharded() ? admit(run) : Status();
+  next_key_ = first_key;
+  forget_key();
+  return refusal;
+}
+
+Status Executor::run_in_mixed_run(const api::DecodedRequest& run, size_t place, api::CommandResult& result) {
+  if (next_key_ >= window_key_count_) {
+    next_key_ = window_key_count_ = 0;
+    add_to_window(keyspace_, std::span(run.commands).subspan(place));
+    prefetch_window();
+  }
+  const size_t own_key = next_key_;
+  const api::Command& command = run.commands[place];
+  now_ = state_.clock();
+  Status status;
+  if (std::holds_alternative<api::Look>(command)) {
+    // The leader has made room for the firm reads. Their limit is for an estimate that was far too low.
+    const bool is_firm = place < run.mixed_run->firm_commands;
+    size_t& read_bytes = is_firm ? state_.entry.firm_read_bytes : state_.entry.read_bytes;
+    if (wants_reads_of(run) && read_bytes <= (is_firm ? api::kEntryWrittenBytesMax : api::kEntryWorkTarget)) {
+      status = count_read(command, state_.last_version, result, read_bytes);
+    } else {
+      result.code = ErrorCode::kOverloaded;
+    }
+  } else if (is_too_much(command)) {
+    result = {.code = ErrorCode::kOverloaded, .value = std::string(kTooMuch)};
+    state_.entry.has_diverged = true;
+  } else {
+    status = apply_command(command, state_.last_version, result);
+    state_.entry.returned_bytes += result.value.size();
+  }
+  next_key_ = own_key + 1;  // not every command takes its key from the window
+  return status;
 }
 
 }  // namespace flux::kv

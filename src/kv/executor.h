@@ -81,6 +81,9 @@ class Executor {
   Status run(const api::DecodedRequest& request, Version version, api::WriteReply& reply);
   // Runs one command of a run, with the newest version. REQUIRES: set_keyspace().
   Status run_in_run(const api::Command& command, api::CommandResult& result);
+  // Returns the refusal of a whole mixed run. Otherwise each of its commands must run next, with the newest version.
+  Status begin_mixed_run(const api::DecodedRequest& run);
+  Status run_in_mixed_run(const api::DecodedRequest& run, size_t place, api::CommandResult& result);
 
   // --- Commands, within a request
   api::KeyspaceRef keyspace() const { return keyspace_; }
@@ -117,6 +120,14 @@ class Executor {
   Status run_effects(const api::DecodedRequest& request, const api::Effects& effects, Version version,
                      api::WriteReply& reply);
   Status run_read(const api::DecodedRequest& request, Version version, api::WriteReply& reply);
+  bool wants_reads_of(const api::DecodedRequest& request) const {
+    return state_.entry.reader == kNobody || (request.origin && state_.entry.reader == request.origin->node);
+  }
+  // Runs a Look, and adds its work to `read_bytes`.
+  Status count_read(const api::Command& look, Version version, api::CommandResult& result, size_t& read_bytes);
+  // Adds keys to the window, as far as they fit.
+  void add_to_window(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
+  void prefetch_window();
   Status diverge() { return state_.entry.has_diverged = true, Status(); }
   Result<bool> all_conditions_hold(const api::DecodedRequest& request);
   // Whether the command may return or write too much, after what the entry's commands have returned and written.

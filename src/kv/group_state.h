@@ -37,8 +37,9 @@ struct EntryState {
   // Values that its commands have returned and written.
   size_t returned_bytes = 0;
   size_t written_bytes = 0;
-  // The same for requests that only read. Replicas differ in these two.
+  // The same for requests that only read. Replicas differ in these three.
   size_t read_bytes = 0;
+  size_t firm_read_bytes = 0;    // see api::MixedRun
   std::optional<NodeId> reader;  // see StateMachine::apply(); nullopt: no read is answered
   // A request has not run as the leader expected, so later scripts may have seen a wrong state.
   bool has_diverged = false;

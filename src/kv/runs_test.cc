@@ -97,6 +97,43 @@ TEST(RunOfWrites, is_refused_during_a_restore) {
   EXPECT_EQ(group.machine().key_count(), 0U);
 }
 
+std::string mixed_run_of(std::span<const api::Command> commands, uint32_t firm = 0) {
+  std::string request;
+  EXPECT_TRUE(api::append_request(request, {.commands = commands, .mixed_run = api::MixedRun{firm}}).ok());
+  return request;
+}
+
+TEST(MixedRun, leaves_the_same_state_and_results_as_single_requests) {
+  Applier joined, single;
+  Rng rng(2);
+  for (int round = 0; round < 200; ++round) {
+    std::vector<api::Command> commands(rng.between(1, 100));
+    std::string requests;
+    for (api::Command& command : commands) {
+      const std::string_view key = rng.chance(0.5) ? "a" : "b";
+      const api::Command others[] = {api::Look{.key = key}, api::Look{key, {api::Aspect::kHashPairs}},
+                                     api::Append{key, "1"}, api::SetExpiry{key, {api::Expiry::Kind::kIn, 2}}};
+      command = rng.chance(0.5) ? random_command_of_run(rng) : others[rng.below(std::size(others))];
+      ASSERT_TRUE(api::append_request(requests, {.commands = {&command, 1}}).ok());
+    }
+    const api::WriteReply whole = joined.apply(mixed_run_of(commands)).at(0);
+    const std::vector<api::WriteReply> parts = single.apply(requests);
+    for (size_t i = 0; i < parts.size(); ++i) ASSERT_EQ(whole.results.at(i), parts[i].results.at(0));
+    ASSERT_EQ(*joined.engine->state_hash(), *single.engine->state_hash());
+  }
+}
+
+TEST(MixedRun, leaves_out_only_reads_that_are_not_firm) {
+  Applier applier;
+  const std::string large(api::kEntryWorkTarget, 'v');
+  applier.write(api::Put{.key = "large", .value = large});
+  const api::Command look = api::Look{.key = "large"};
+  const std::vector<api::Command> commands = {look, look, look, look, api::Increment{"n", 1}};
+  const api::WriteReply reply = applier.apply(mixed_run_of(commands, 2)).at(0);
+  for (size_t i = 0; i < commands.size(); ++i)
+    EXPECT_EQ(reply.results.at(i).code, i == 3 ? ErrorCode::kOverloaded : ErrorCode::kOk) << i;
+}
+
 TEST(RunOfReads, answers_each_query_and_ends_after_much_work) {
   Applier applier;
   const std::string large(600_KiB, 'v');

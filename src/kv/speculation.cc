@@ -126,7 +126,9 @@ bool Speculation::follow_run(const api::DecodedRequest& run) {
 
 bool Speculation::follow(const api::DecodedRequest& request) {
   FLUX_CHECK(is_exact_);
-  if (request.is_run) return follow_run(request);
+  if (request.mixed_run && (!serves(request) || state_.epoch.is_importing(request.keyspace.id)))
+    return is_exact_ = false;  // the run is refused as a whole
+  if (request.is_run || request.mixed_run) return follow_run(request);
   version_ = next_version(version_, stamp_);
   // A session may skip its request. The programs after it would be refused, and overtaken by later writes of their
   // lanes.

@@ -48,7 +48,7 @@ Status StateMachine::load() {
 }
 
 Status StateMachine::apply(const Entry& entry, std::vector<api::WriteReply>* replies, NodeId reader) {
-  state_.entry.returned_bytes = state_.entry.written_bytes = state_.entry.read_bytes = 0;
+  state_.entry.returned_bytes = state_.entry.written_bytes = state_.entry.read_bytes = state_.entry.firm_read_bytes = 0;
   has_check_ = false;
   state_.entry.reader = replies != nullptr ? std::optional(reader) : std::nullopt;
   FLUX_CHECK(entry.index == state_.applied.index + 1, "apply {} after {}", entry.id(), state_.applied);
@@ -100,13 +100,14 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
       unheard.status = {};
       reply.position = {.group = state_.group, .index = entry.index, .version = state_.last_version};
       executor_.turn_to(i);
-      FLUX_RETURN_IF_ERROR(requests[i].is_run ? apply_run(requests[i], reply)
-                                              : executor_.run(requests[i], state_.last_version, reply));
+      FLUX_RETURN_IF_ERROR(requests[i].is_run || requests[i].mixed_run
+                               ? apply_run(requests[i], reply)
+                               : executor_.run(requests[i], state_.last_version, reply));
       end_request();
     }
   }
   if (state_.indexes.may_be_behind()) state_.indexes.catch_up(state_.draft);
-  state_.entry.read_bytes += state_.indexes.take_read_bytes();
+  state_.entry.read_bytes += state_.entry.firm_read_bytes + state_.indexes.take_read_bytes();
   if (state_.feeds.listens()) {
     FLUX_RETURN_IF_ERROR(state_.write_draft());
     state_.feeds.end_entry(state_.draft, state_.last_version);
@@ -140,13 +141,16 @@ inline void StateMachine::end_request() {
 // The reply has the version of the last command. Those of the others precede it without a gap.
 Status StateMachine::apply_run(const api::DecodedRequest& run, api::WriteReply& reply) {
   executor_.set_keyspace(run.keyspace);
+  if (run.mixed_run) reply.status = executor_.begin_mixed_run(run);
+  if (!reply.status.ok()) return {};
   reply.results.resize(run.commands.size());
   for (size_t i = 0; i < run.commands.size(); ++i) {
     if (i > 0) {
       end_request();
       FLUX_RETURN_IF_ERROR(begin_request());
     }
-    FLUX_RETURN_IF_ERROR(executor_.run_in_run(run.commands[i], reply.results[i]));
+    FLUX_RETURN_IF_ERROR(run.mixed_run ? executor_.run_in_mixed_run(run, i, reply.results[i])
+                                       : executor_.run_in_run(run.commands[i], reply.results[i]));
   }
   reply.position.version = state_.last_version;
   return {};

@@ -287,7 +287,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                 .listen_sentinel = options.listen_sentinel,
                 .nodes = {.self = node_->identity().node,
                           .others = std::bind_front(&node::Node::other_nodes, node_.get()),
-                          .call = std::bind_front(&node::Node::call_door, node_.get())},
+                          .call = std::bind_front(&node::Node::call_door, node_.get()),
+                          .multicast = std::bind_front(&node::Node::multicast, node_.get())},
                 .hides_cluster = options.hides_cluster}));
   FLUX_TRY(http_, server::http::Door::open(
                       certificates_->door_network("http", {"http/1.1", "http/1.0"}), times_.for_door("http", services),

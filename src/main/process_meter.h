@@ -8,6 +8,7 @@
 #include "env/posix/epoll_loop.h"
 #include "main/certificates.h"
 #include "main/door_times.h"
+#include "main/resources.h"
 #include "node/node.h"
 
 namespace flux::main {
@@ -29,11 +30,16 @@ class DoorsAndDiskMeter final : public node::ProcessMeter {
     sample.request_p50_us = requests.quantile_us(0.5);
     sample.request_p99_us = requests.quantile_us(0.99);
     sample.sync_p99_us = syncs.quantile_us(0.99);
+    Micros worked{0};
+    for (const auto& loop : loops_) worked += loop->processor_time();
+    are_workers_busy_ = (worked - std::exchange(worked_, worked)) * 5 >= elapsed * 4 * std::ssize(loops_);
   }
 
   void describe(api::NodeReport& report) const override {
     report.certificate_expires = certificates_.first_expiry();
     report.has_client_tls = certificates_.has_client_tls();
+    // One core is for the log and the snapshots.
+    report.lacks_workers = are_workers_busy_ && processors_ > loops_.size() + 1;
     for (const auto& loop : loops_) {
       env::LongTurn turn = loop->longest_turn(env::TurnMeter::kRemembered);
       const auto millis = static_cast<uint64_t>(turn.length / Millis(1));
@@ -57,6 +63,9 @@ class DoorsAndDiskMeter final : public node::ProcessMeter {
   const std::function<node::NodeStats()> stats_;
   server::TimeBuckets requests_;
   server::TimeBuckets syncs_;
+  const uint64_t processors_ = granted_resources().processors;
+  Micros worked_{0};
+  bool are_workers_busy_ = false;  // in the last interval
 };
 
 }  // namespace flux::main

@@ -85,6 +85,7 @@ class PeerLink final : public env::StreamHandler {
   void set_other_address(env::Address address) { other_address_ = std::move(address); }
   const env::Address& address() const { return address_; }
   bool up() const { return up_; }
+  bool has_open_calls() const { return !calls_.empty(); }
   // From the greeting of the peer. REQUIRES: up().
   VersionRange peer_versions() const { return peer_versions_; }
   // The shortest of the last few round trips, since any one may include a wait of either loop. 0: none was measured.

@@ -13,6 +13,7 @@
 #include "kv/record_format.h"
 #include "node/control/cluster_view.h"
 #include "node/readiness.h"
+#include "node/roll_call.h"
 #include "node/storage/engines.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
@@ -203,12 +204,17 @@ class LoopAdminService final : public api::AdminService {
       shards.resize(std::min(count, shards.size()));
       if (!newest) return back(std::move(done), Result<api::ClusterView>(std::move(*view)));
       add_waits(*view, controller.state());
-      // Without a leader, the controller cannot say who is silent. The links of this node still can.
-      if (parts_.workers.owner(kControlGroup).find(kControlGroup)->core().leader() == kNobody) {
-        for (api::NodeView& node : view->nodes) node.silent = shared_.registry.has_fault(node.record.id);
-      }
       // The workers that own the replicas add their measurements.
-      loop_.post([this, view, done = std::move(done)]() mutable { measure(0, view, std::move(done)); });
+      env::Task go_on = [this, view, done = std::move(done)]() mutable {
+        loop_.post([this, view, done = std::move(done)]() mutable { measure(0, view, std::move(done)); });
+      };
+      // Without a leader, the controller cannot say who is silent. The links of this node can, if it has them all.
+      Worker& worker = parts_.workers.owner(kControlGroup);
+      if (worker.find(kControlGroup)->core().leader() != kNobody) return go_on();
+      if (shared_.registry.ids().size() > shared_.options.mesh_nodes_max)
+        return call_roll(worker, shared_.identity.node, view, std::move(go_on));
+      for (api::NodeView& node : view->nodes) node.silent = shared_.registry.has_fault(node.record.id);
+      go_on();
     });
   }
 

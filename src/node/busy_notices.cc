@@ -58,7 +58,7 @@ void BusyNotices::look() {
                                          shared_.known_peers, shared_.pin, shared_.registry, rng_,
                                          PeerLinks::Events{.up = up, .down = [](NodeId, bool) {}});
   }
-  for (const api::NodeRecord& peer : shared_.registry.all()) send_to(peer.id);
+  for (const NodeId peer : shared_.registry.concerned(shared_.options.mesh_nodes_max)) send_to(peer);
 }
 
 // A notice that is lost is not repeated: the next one replaces it.

@@ -24,7 +24,7 @@ class ClusterClock {
   // How long a larger jump of the wall clock must last before a node believes it without asking others.
   static constexpr Millis kJumpPatience{600'000};
 
-  // Records that the clock of another node shows `theirs`. `all`: the nodes of the cluster, this one included.
+  // Records that the clock of another node shows `theirs`. `all`: the nodes that are asked, and this one.
   void heard(NodeId node, WallMillis theirs, MonoTime now, std::span<const api::NodeRecord> all);
   // Returns `ours`, but at most the time that most nodes have reached, plus kAheadMax. Without an answer from most
   // nodes, a jump ahead is left out until kJumpPatience has passed. Call it at least every few seconds.

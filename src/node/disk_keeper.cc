@@ -44,9 +44,8 @@ void DiskKeeper::maintain() {
 void DiskKeeper::announce() {
   const std::string notice = write_fields(DiskNotice{.is_short = parts_.shared.admission.is_disk_short(),
                                                      .free_bytes = parts_.shared.disk.room_for_snapshot()});
-  for (const api::NodeRecord& node : parts_.shared.registry.all()) {
-    if (node.id != parts_.shared.identity.node)
-      parts_.peers.call(node.id, PeerMessage::kDisk, notice, [](const auto&) {});
+  for (const NodeId node : parts_.shared.registry.concerned(parts_.shared.options.mesh_nodes_max)) {
+    if (node != parts_.shared.identity.node) parts_.peers.call(node, PeerMessage::kDisk, notice, [](const auto&) {});
   }
 }
 

@@ -45,6 +45,8 @@ class Node {
   // Sends a message of a door to World::on_broadcast of every other node, at most once. A node that is down, or has
   // much to take already, does not get it. Messages from one loop arrive in their order.
   virtual void broadcast(size_t loop, std::string_view message) = 0;
+  // The same for some of the nodes.
+  virtual void multicast(size_t loop, std::span<const NodeId> nodes, std::string_view message) = 0;
   // Saves a snapshot of each replica, one after the other. `done` runs on `loop`.
   virtual void save_snapshots(size_t loop, api::AdminDone done) = 0;
   // The functions from here to set_memory_bytes_max() are thread-safe.

@@ -298,10 +298,8 @@ void NodeImpl::save_from(size_t worker, size_t home, api::AdminDone done) {
 }
 
 std::vector<NodeId> NodeImpl::other_nodes() const {
-  std::vector<NodeId> others;
-  for (const api::NodeRecord& record : registry_.all()) {
-    if (record.id != identity_.node) others.push_back(record.id);
-  }
+  std::vector<NodeId> others = registry_.ids();
+  std::erase(others, identity_.node);
   return others;
 }
 

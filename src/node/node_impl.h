@@ -34,7 +34,10 @@ class NodeImpl final : public Node {
   api::KvService& kv(size_t loop) override { return *routers_.at(loop); }
   api::AdminService& admin(size_t loop) override { return *admin_services_.at(loop); }
   api::KvService& catalog(size_t loop) override { return *catalogs_.at(loop); }
-  void broadcast(size_t loop, std::string_view message) override { workers_.at(loop).broadcast(message); }
+  void broadcast(size_t loop, std::string_view message) override { multicast(loop, other_nodes(), message); }
+  void multicast(size_t loop, std::span<const NodeId> nodes, std::string_view message) override {
+    workers_.at(loop).multicast(nodes, message);
+  }
   void save_snapshots(size_t loop, api::AdminDone done) override { save_from(0, loop, std::move(done)); }
   const api::SlotOwners& slot_owners() const override { return leaders_; }
   const api::ClusterMap& cluster_map() const override { return leaders_; }

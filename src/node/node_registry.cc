@@ -2,6 +2,8 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
+
 namespace flux::node {
 
 void NodeRegistry::put(const api::NodeRecord& record) {
@@ -68,6 +70,32 @@ std::vector<api::NodeRecord> NodeRegistry::all() const {
   std::vector<api::NodeRecord> all;
   for (const auto& [id, record] : records_) all.push_back(record);
   return all;
+}
+
+std::vector<NodeId> NodeRegistry::ids() const {
+  const std::lock_guard lock(mutex_);
+  std::vector<NodeId> all;
+  all.reserve(records_.size());
+  for (const auto& [id, record] : records_) all.push_back(id);
+  return all;
+}
+
+void NodeRegistry::add_partner(NodeId node) {
+  const std::lock_guard lock(mutex_);
+  partners_.insert(node);
+}
+
+void NodeRegistry::remove_partner(NodeId node) {
+  const std::lock_guard lock(mutex_);
+  partners_.extract(node);
+}
+
+std::vector<NodeId> NodeRegistry::concerned(size_t all_max) const {
+  std::vector<NodeId> nodes = ids();
+  if (nodes.size() <= all_max) return nodes;
+  const std::lock_guard lock(mutex_);
+  std::erase_if(nodes, [this](NodeId node) { return !partners_.contains(node); });
+  return nodes;
 }
 
 bool NodeRegistry::set_fault(NodeId node, Fault fault, const std::string& why) {

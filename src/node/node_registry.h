@@ -29,8 +29,16 @@ class NodeRegistry {
   bool removed(NodeId node) const;
   std::optional<api::NodeRecord> find(NodeId node) const;
   std::vector<api::NodeRecord> all() const;
+  // Ascending.
+  std::vector<NodeId> ids() const;
   // Increases with every change of a record.
   uint64_t generation() const;
+
+  // A partner is a node to which some worker sends consensus messages. Each worker adds and removes its own.
+  void add_partner(NodeId node);
+  void remove_partner(NodeId node);
+  // The nodes that need news about the replicas of this one: its partners, or all if there are at most `all_max`.
+  std::vector<NodeId> concerned(size_t all_max) const;
 
   // The ways in which a link to a node fails.
   enum class Fault : uint8_t {
@@ -61,6 +69,7 @@ class NodeRegistry {
   std::map<NodeId, std::set<std::string, std::less<>>> left_;
   std::set<NodeId> removed_;         // guarded by mutex_
   std::map<NodeId, Faults> faults_;  // guarded by mutex_
+  std::multiset<NodeId> partners_;   // guarded by mutex_
   uint64_t generation_ = 1;          // guarded by mutex_
 };
 

@@ -43,6 +43,10 @@ struct NodeOptions : StorageOptions, ControlOptions {
   api::CrossGroup cross_group = api::CrossGroup::kAtomic;
   // The replicas of a worker that has more than this are in low-traffic mode.
   uint32_t idle_groups_min = 32;
+  // Up to this many nodes, each keeps links to all others. In a larger cluster, links open on demand.
+  uint32_t mesh_nodes_max = 9;
+  // There, a link closes after so long without use.
+  Micros link_unused_max = Millis(15'000);
   // The size of the chunks in which snapshots are sent.
   uint64_t snapshot_chunk_bytes = 256_KiB;
   // A replica takes a snapshot and shortens its log after applying this much. If the last snapshot of the memory engine

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <bit>
 
 #include "api/errors.h"
 #include "base/log.h"
@@ -392,7 +393,9 @@ void Worker::on_tick() {
     for (auto& [id, replica] : replicas()) replica->set_low_traffic(many && id != kControlGroup);
   }
   ++ticks_;
-  if (parts_.is_first() && ticks_ % kClockTicks == 0) clocks_.compare();
+  // A link asks for the time when it comes up, but only a mesh has links from the start.
+  const bool has_started = !peers_.is_mesh() && ticks_ < kClockTicks && std::has_single_bit(ticks_);
+  if (parts_.is_first() && (ticks_ % kClockTicks == 0 || has_started)) clocks_.compare();
   if (ticks_ % kQuietTicks == 0) snapshots_.free_disk_if_quiet();
   for (Replica* replica : std::exchange(holding_requests_, {})) {
     replica->record().holds_requests = false;

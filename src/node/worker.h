@@ -67,8 +67,8 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
     peers_.call(peer, type, body, std::move(done));
   }
-  // See Node::broadcast.
-  void broadcast(std::string_view message) { peers_.broadcast(message); }
+  // See Node::multicast.
+  void multicast(std::span<const NodeId> nodes, std::string_view message) { peers_.multicast(nodes, message); }
   // Asks another node to transfer the leadership of a group.
   void call_transfer(NodeId leader, const TransferCall& transfer, api::AdminDone done);
 

@@ -44,6 +44,11 @@ struct NodeShared {
   std::function<void(env::Loop& loop, api::AdminDone done)> catch_up;
   // See ReconcilerHost::report_load. Thread-safe.
   std::function<void(LoadReport report)> report_load;
+
+  // A node of a large cluster does not greet all others, so it knows this only once the cluster has the version.
+  bool all_nodes_support(ClusterVersion version) const {
+    return (registry.ids().size() <= options.mesh_nodes_max ? pin.newest_in_common() : pin.range().min) >= version;
+  }
 };
 
 // The replicas of one worker, and which of them have something to do in its next round.

@@ -14,7 +14,7 @@ flux_test(server
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc resp/command_table_test.cc resp/parser_test.cc
     resp/resp_test.cc resp/users_test.cc resp/cluster/cluster_map_test.cc resp/cluster/cluster_test.cc
     resp/keys/scan_test.cc resp/pipeline/positions_test.cc resp/pipeline/runs_test.cc resp/pubsub/pubsub_test.cc
-    resp/tracking/tracking_test.cc wire/users_test.cc wire/wire_test.cc
+    resp/nodes/interests_test.cc resp/pipeline/mixed_pipeline_test.cc resp/tracking/tracking_test.cc wire/users_test.cc wire/wire_test.cc
   DEPS server_resp server_http server_wire env_testing)
 
 flux_fuzz(change change_fuzz.cc DEPS server)

@@ -26,6 +26,8 @@ void Answer::text(AnswerKind kind, std::string_view bytes) {
 }
 
 size_t Answer::open(AnswerKind aggregate) {
+  constexpr size_t kUsualBytes = 255;
+  if (bytes() == 0) out_.out().reserve(kUsualBytes);
   out_.u8(static_cast<uint8_t>(aggregate));
   out_.u32(0);
   return bytes() - sizeof(uint32_t);

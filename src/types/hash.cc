@@ -17,6 +17,13 @@ constexpr size_t kHeadNumbersBytes = 8;  // of a packed hash
 
 uint32_t place_of_field(std::string_view name) { return crc32c(name); }
 
+std::string key_at_place(std::string key, uint32_t place, std::string_view name) {
+  key.push_back(kFieldTag);
+  Encoder(key).u32(__builtin_bswap32(place));
+  key.append(name);
+  return key;
+}
+
 Result<Hash::Field> read_field(std::string_view part) {
   if (part.starts_with('\0')) return Hash::Field{.value = part.substr(1)};
   if (!part.starts_with(kHasDeadlineFlag) || part.size() <= sizeof(uint64_t)) {
@@ -98,10 +105,11 @@ void Hash::replace_packed(const PackedField& field, std::span<const std::string_
 }
 
 std::string Hash::part_key(uint32_t place, std::string_view name) const {
-  std::string key = home_of(key_) + generation_ + kFieldTag;
-  Encoder(key).u32(__builtin_bswap32(place));
-  key.append(name);
-  return key;
+  return key_at_place(home_of(key_) + generation_, place, name);
+}
+
+std::string field_key(std::string parts_prefix, std::string_view name) {
+  return key_at_place(std::move(parts_prefix), place_of_field(name), name);
 }
 
 Result<std::optional<Hash::Field>> Hash::find_stored(std::string_view name) const {
@@ -191,7 +199,10 @@ void Hash::import_piece(std::string_view contents) {
 }
 
 Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
+  // A packed hash is stored as such a list.
+  if (listed == Listed::kPairs && !is_spread() && packed().size() <= bytes_max) return std::string(packed());
   std::string out;
+  if (listed != Listed::kNames) out.reserve(std::min<uint64_t>(bytes_ + 3 * count_, 64_KiB));
   FLUX_RETURN_IF_ERROR(walk(0, [&](uint32_t, std::string_view name, std::string_view value) {
     if (listed != Listed::kValues) Encoder(out).bytes(name);
     if (listed != Listed::kNames) Encoder(out).bytes(value);

@@ -119,4 +119,7 @@ class Hash final : public Value {
   std::string head_;
 };
 
+// The part key of a field. `parts_prefix`: that of its spread hash.
+std::string field_key(std::string parts_prefix, std::string_view name);
+
 }  // namespace flux::types

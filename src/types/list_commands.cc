@@ -153,6 +153,7 @@ struct ListRange {
   int64_t first = 0, last = 0;
   static void fields(auto& self, auto& io) { io(self.first, self.last); }
   static ListRange parse(Args& args) { return args.key(), ListRange{args.integer(), args.integer()}; }
+  uint64_t elements() const { return Span::count_max(first, last); }
   void run(Keys& keys, Answer& answer) const {
     const List& list = keys.open<List>(0);
     const Span span = Span::of_indexes(first, last, list.size());

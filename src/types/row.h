@@ -5,7 +5,7 @@
 //   static void fields(auto& self, auto& io)     its arguments in the log; they never change again
 //   static T parse(Args& args)                   at the door
 //   void run(Keys& keys, Answer& answer) const   on every replica, with the same result
-//   uint64_t elements() const                    only with Work::kSome: how many it takes at most
+//   uint64_t elements() const                    how many it takes at most; needed with Work::kSome
 //   Reach reach() const                          only if its arguments decide that
 //
 // run() gets any fields that can be decoded, also those that parse() would never return.

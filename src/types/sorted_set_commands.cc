@@ -203,6 +203,10 @@ struct SortedSelection {
   static void fields(auto& self, auto& io) {
     io(self.range, self.direction, self.with_scores, self.skipped, self.most);
   }
+  uint64_t elements() const {
+    const auto* const ranks = std::get_if<Bounds<int64_t>>(&range.bounds);
+    return ranks != nullptr ? Span::count_max(ranks->low, ranks->high) : most.value_or(UINT64_MAX);
+  }
 
   // The older commands have their kind and direction in their names. ZRANGE and ZRANGESTORE take options.
   static SortedSelection parse_words(Args& args, std::optional<By> by, std::optional<Direction> direction,

@@ -68,6 +68,11 @@ Span Span::of_indexes(int64_t first, int64_t last, uint64_t size) {
   return first > last ? Span() : Span{static_cast<uint64_t>(first), static_cast<uint64_t>(last - first + 1)};
 }
 
+uint64_t Span::count_max(int64_t first, int64_t last) {
+  if ((first < 0) != (last < 0)) return UINT64_MAX;
+  return first > last ? 0 : static_cast<uint64_t>(last - first) + 1;
+}
+
 Span Span::limit(Direction direction, uint64_t skipped, uint64_t most) const {
   if (skipped >= count) return {};
   const uint64_t taken = std::min(most, count - skipped);

@@ -29,6 +29,8 @@ struct Span {
   static Span between(uint64_t first, uint64_t end) { return {first, end > first ? end - first : 0}; }
   // Both indexes are included, and negative ones count from the end.
   static Span of_indexes(int64_t first, int64_t last, uint64_t size);
+  // The largest count that of_indexes() gives for any size; UINT64_MAX if there is none.
+  static uint64_t count_max(int64_t first, int64_t last);
   // Without the first `skipped` positions in a direction, and with at most `most`.
   Span limit(Direction direction, uint64_t skipped, uint64_t most) const;
 };

@@ -67,6 +67,21 @@ def all_doors(flags=()):
         yield cluster, servers
 
 
+def test_a_publisher_that_missed_a_subscription_does_not_skip_it():
+    with Cluster() as cluster:
+        wait_until_linked(cluster.nodes)
+        stalled = cluster.follower()
+        publisher, subscriber = Wire(stalled), Wire(cluster.leader())
+        for _ in range(8):  # long enough to get leases
+            publisher("PUBLISH", "other", "text")
+            time.sleep(0.1)
+        stalled.pause()
+        assert [subscriber("SUBSCRIBE", name)[1] for name in ("first", "second")] == ["first", "second"]
+        publisher.send("PUBLISH", "second", "text")
+        stalled.resume()
+        assert subscriber.read() == ["message", "second", "text"]
+
+
 def test_subscribers_are_counted_at_every_door():
     with all_doors() as (cluster, servers):
         askers = [Wire(server) for server in servers]

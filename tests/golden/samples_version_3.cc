@@ -16,9 +16,13 @@ Samples samples_of_version_3() {
   std::string lineage;
   api::append_lineage(lineage, position, {&position, 1});
   const api::Command pop = api::Operation{.number = 28, .traits = 5, .keys = "\1q", .arguments = "x"};
+  std::string mixed_run;
+  const api::Command mixed[] = {api::Look{.key = "q"}, pop};
+  FLUX_CHECK(api::append_request(mixed_run, {.commands = mixed, .mixed_run = api::MixedRun{1}}).ok());
   std::string with_offer;
   FLUX_CHECK(api::append_request(with_offer, {.commands = {&pop, 1}, .offer = 300}).ok());
   Samples samples = {
+      {"request/mixed-run", mixed_run},
       {"request/offer", with_offer},
       {"lineage/term", lineage},
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},

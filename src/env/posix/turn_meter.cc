@@ -72,6 +72,8 @@ RunningTurn TurnMeter::running() const {
   return {.length = coarse_now() - since, .processor_time = time_of(thread_clock_)};
 }
 
+Micros TurnMeter::thread_time() const { return time_of(thread_clock_); }
+
 LongTurn TurnMeter::longest(Micros within) const {
   const Micros since = coarse_now() - within;
   const std::lock_guard lock(mutex_);

@@ -36,8 +36,9 @@ class TurnMeter {
 
   // The longest turn that has ended within this time. Thread-safe.
   LongTurn longest(Micros within) const;
-  // Thread-safe.
+  // These two are thread-safe.
   RunningTurn running() const;
+  Micros thread_time() const;
 
  private:
   void remember(Micros now, Micros length);

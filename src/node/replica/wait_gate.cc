@@ -59,6 +59,14 @@ bool WaitGate::lets_pass(const api::WriteRequest& request, const WriteWaiter& wa
   return false;
 }
 
+bool WaitGate::removes_awaited(const api::WriteRequest& request) const {
+  return std::ranges::any_of(request.commands, [&](const api::Command& command) {
+    if (!removes(command)) return false;
+    const api::CommandScope scope = api::scope_of(command);
+    return waits_.demand_at(api::encoded_key(request.keyspace, scope.keys().front().key)).has_waiters;
+  });
+}
+
 bool WaitGate::would_rob() const {
   return std::ranges::any_of(keys_, [this](const std::string& key) {
     const WaitQueue::Demand demand = waits_.demand_at(key);

@@ -31,6 +31,8 @@ class WaitGate {
   bool is_open() const { return waits_.empty() && !writes_.has_deferred(); }
   // If this returns true, the write must be gathered at once. Otherwise it must be deferred, or be judged again.
   bool lets_pass(const api::WriteRequest& request, const WriteWaiter& waiter, MonoTime now);
+  // Whether a command removes from a key that has waiters. No pop can come between the commands of a mixed run.
+  bool removes_awaited(const api::WriteRequest& request) const;
   // Whether another try may be worth it for the deferred writes.
   bool may_have_opened() const { return is_flooded() || (writes_.has_deferred() && tried_at_ != progress()); }
   // Takes the deferred writes, in the order in which to try them again. Call forget_passed() after that.

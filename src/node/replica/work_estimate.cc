@@ -8,6 +8,7 @@
 #include "base/overloaded.h"
 #include "kv/bits.h"
 #include "kv/collection_format.h"
+#include "types/hash.h"
 #include "types/table.h"
 
 namespace flux::node {
@@ -24,6 +25,19 @@ bool stores_copy(const api::Command& command) {
   if (operation == nullptr) return std::holds_alternative<api::CombineBits>(command);
   return operation->has(api::Operation::kGrows) && operation->has(api::Operation::kWorksMuch) &&
          !api::only_key_of(operation->keys);
+}
+
+// Nothing after an error, too: apply meets it again, and reports it. The record points into `value`.
+std::optional<kv::Record> stored_record(engine::Engine& engine, std::string_view key, engine::PinnedValue& value) {
+  const Result<bool> exists = engine.get(engine::Family::kData, key, value);
+  if (!exists.ok() || !*exists) return std::nullopt;
+  const Result<kv::Record> record = kv::read_record(value.view());
+  return record.ok() ? std::optional(*record) : std::nullopt;
+}
+
+size_t element_work_of(const kv::Record& spread, const kv::CollectionHead& head) {
+  const uint64_t average = head.bytes / std::max<uint64_t>(head.count, 1);  // a hash knows no largest field
+  return std::max(types::Pages::summary_of(spread).element_bytes_max, average) + kElementWorkBytes;
 }
 
 }  // namespace
@@ -54,6 +68,87 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
   return {.bytes = static_cast<uint32_t>(std::min(bytes, api::kEntryWrittenBytesMax)),
           .is_staged = is_staged || (commands.size() > 1 && bytes >= kTriedWorkMin),
           .copies = bytes > 0 && std::ranges::any_of(commands, stores_copy)};
+}
+
+size_t WorkEstimate::of_mixed_run(const api::WriteRequest& run, absl::FunctionRef<bool()> is_late) {
+  constexpr size_t kCommandsBetweenClocks = 32;
+  keyspace_ = run.keyspace;
+  ExpectedWork from_disk;
+  add_reads(run.commands.size(), from_disk);
+  if (from_disk.bytes > api::kEntryWorkTarget) return from_disk.bytes;
+  size_t bytes = 0;
+  for (size_t i = 0; i < run.commands.size() && bytes <= api::kEntryWorkTarget; ++i) {
+    if ((i + 1) % kCommandsBetweenClocks == 0 && is_late()) return SIZE_MAX;
+    const auto* const look = std::get_if<api::Look>(&run.commands[i]);
+    if (look == nullptr) bytes += work_of(run.commands[i], true);
+    if (look != nullptr && i < run.mixed_run->firm_commands) bytes += answer_bytes_of(*look);
+  }
+  return bytes;
+}
+
+size_t WorkEstimate::answer_bytes_of(const api::Look& look) {
+  using enum api::Aspect;
+  const std::string_view arguments = look.query.arguments;
+  switch (look.query.aspect) {
+    case kNothing:
+    case kEncoding:
+    case kMemory:
+    case kBitFields:
+    case kHashCount:
+    case kHashValueSize:
+    case kStringSize:
+      return 0;
+    case kHashGet:
+      return bytes_of_fields(look.key, arguments);
+    case kHashSample:
+    case kHashScan:
+      return api::kScanBytesTarget;
+    case kOperation: {
+      const Result<api::Operation> operation = types::operation_of(arguments, {});
+      if (!operation.ok() || !operation->has(api::Operation::kReturnsMuch)) return 0;
+      const types::Row& row = *types::find_row(operation->number);
+      const size_t bytes =
+          bytes_of_elements(look.key, row.elements != nullptr ? row.elements(operation->arguments) : UINT64_MAX);
+      // A sample may repeat elements, and a range cannot.
+      if (row.work == types::kSome || bytes <= kUnnotedBytesMax) return bytes;
+      return std::min(bytes, bytes_of_elements(look.key, UINT64_MAX));
+    }
+    default:
+      return bytes_of_elements(look.key, UINT64_MAX);
+  }
+}
+
+// A hash does not know its largest field, so the named ones are looked up.
+size_t WorkEstimate::bytes_of_fields(std::string_view key, std::string_view names) {
+  const auto noted = grown_.find(hash_of(key));
+  const size_t coming =
+      std::max({noted != grown_.end() ? noted->second : 0, growth_.of(key).largest, kElementWorkBytes});
+  engine::PinnedValue value;
+  const std::optional<kv::Record> record = stored_record(engine_, key_, value);
+  const std::string parts = record ? kv::parts_prefix(key_, *record) : std::string();
+  size_t bytes = 0;
+  for (Decoder decoder(names); decoder.remaining() > 0 && bytes <= api::kEntryWorkTarget;) {
+    const std::string_view name = decoder.bytes();
+    const Result<bool> exists =
+        parts.empty() ? false : engine_.get(engine::Family::kParts, types::field_key(parts, name), value);
+    bytes += std::max(coming, exists.ok() && *exists ? value.size() : 0);
+  }
+  return bytes;
+}
+
+size_t WorkEstimate::bytes_of_elements(std::string_view key, uint64_t elements) {
+  const auto noted = grown_.find(hash_of(key));
+  size_t whole = noted != grown_.end() ? noted->second : 0;
+  size_t each = std::max(whole, kElementWorkBytes);
+  engine::PinnedValue value;
+  if (const std::optional<kv::Record> record = stored_record(engine_, key_, value)) {
+    const Result<kv::CollectionHead> head = record->is_spread ? kv::read_head(*record) : kv::CollectionHead();
+    whole += value.size() + (head.ok() ? head->bytes : 0);
+    if (record->is_string()) each = whole = std::max<size_t>(whole, types::size_of_string(*record));
+    if (head.ok() && record->is_spread) each = std::max(each, element_work_of(*record, *head));
+  }
+  if (elements == UINT64_MAX) return whole + growth_.of(key).all;
+  return std::min<uint64_t>(elements, api::kEntryWorkTarget) * each;
 }
 
 size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
@@ -88,9 +183,18 @@ size_t WorkEstimate::work_of(const api::Command& command, bool is_alone) {
             for (const api::KeyAccess& each : scope.keys()) largest = std::max(largest, size_of(each.key));
             return note_size(c.destination, largest) * scope.keys().size();
           },
-          [&](const api::Operation& c) { return work_of(c, api::scope_of(command)); },
+          [&](const api::Operation& c) {
+            const api::CommandScope scope = api::scope_of(command);
+            const size_t work = work_of(c, scope);
+            if (c.has(api::Operation::kGrows))
+              growth_.add(scope.keys().front().key, c.arguments.size() + (stores_copy(command) ? work : 0));
+            return work;
+          },
           [&](const api::Restore& c) { return note_size(c.key, c.contents.size()); },
-          [&](const api::HashPut& c) { return of_fields(c.key, c.pairs); },
+          [&](const api::HashPut& c) {
+            growth_.add(c.key, c.pairs.size());
+            return of_fields(c.key, c.pairs);
+          },
           [&](const api::HashDelete& c) { return of_fields(c.key, c.names); },
           [&](const api::HashIncrement& c) { return of_fields(c.key, c.name); },
           [](const auto&) { return size_t{0}; },
@@ -127,18 +231,13 @@ size_t WorkEstimate::work_of(const api::Operation& operation, const api::Command
     const size_t coming = noted != grown_.end() ? noted->second : 0;
     work += coming * std::min<uint64_t>(elements, 16);
     engine::PinnedValue value;
-    const Result<bool> exists = engine_.get(engine::Family::kData, key_, value);
-    if (!exists.ok() || !*exists) continue;
-    const Result<kv::Record> record = kv::read_record(value.view());
-    if (record.ok() && record->is_string()) work += types::size_of_string(*record);
-    if (!record.ok() || !record->is_spread || record->is_string()) continue;
+    const std::optional<kv::Record> record = stored_record(engine_, key_, value);
+    if (record && record->is_string()) work += types::size_of_string(*record);
+    if (!record || !record->is_spread || record->is_string()) continue;
     const Result<kv::CollectionHead> head = kv::read_head(*record);
     if (!head.ok()) continue;
-    const uint64_t average = head->bytes / std::max<uint64_t>(head->count, 1);  // a hash knows no largest field
-    const uint64_t each_bytes =
-        std::max(types::Pages::summary_of(*record).element_bytes_max, average) + kElementWorkBytes;
     const uint64_t whole = head->bytes + head->count * kElementWorkBytes;
-    work += elements < head->count ? std::min(whole, elements * each_bytes) : whole;
+    work += elements < head->count ? std::min(whole, elements * element_work_of(*record, *head)) : whole;
   }
   return work;
 }
@@ -152,11 +251,10 @@ size_t WorkEstimate::hash_of(std::string_view key) {
 size_t WorkEstimate::size_of(std::string_view key, bool with_parts) {
   if (const auto noted = grown_.find(hash_of(key)); noted != grown_.end()) return noted->second;
   engine::PinnedValue value;
-  const Result<bool> exists = engine_.get(engine::Family::kData, key_, value);
-  if (!exists.ok() || !*exists) return 0;  // apply meets an error again, and reports it
-  const Result<kv::Record> record = kv::read_record(value.view());
-  if (record.ok() && record->is_string() && record->is_spread) return types::size_of_string(*record);
-  if (!with_parts || !record.ok() || !record->is_spread) return value.size();
+  const std::optional<kv::Record> record = stored_record(engine_, key_, value);
+  if (!record) return 0;
+  if (record->is_string() && record->is_spread) return types::size_of_string(*record);
+  if (!with_parts || !record->is_spread) return value.size();
   const Result<kv::CollectionHead> head = kv::read_head(*record);
   return head.ok() ? head->bytes + head->count * kElementWorkBytes : 0;
 }

@@ -15,6 +15,8 @@ namespace {
 
 // The versions between the stamps of two entries in one millisecond; see spaced().
 constexpr uint64_t kStampSpacing = 1'024;
+// A mixed run whose estimate takes longer counts as too much work.
+constexpr Micros kEstimateMax = Millis(5);
 
 // Leaves the version before an entry's first one unused. A reader of a feed may have been told that it has all up to
 // the last entry, and needs that version for an expiry (client::set_expiries_apart).
@@ -91,14 +93,33 @@ void WritePath::refuse(WriteWaiter waiter, const Status& why) {
   answer_later(host_.loop(), std::move(waiter.done), {.status = why});
 }
 
-ExpectedWork WritePath::estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands, bool is_run) {
+Status WritePath::estimate_work(const api::WriteRequest& request, bool is_run, ExpectedWork& work) {
   if (!queue_.has_gathered() && !queue_.has_proposed()) work_.forget();
   if (replica_.install) return {};
-  if (evictor_.counts_uses()) evictor_.note_request(keyspace.id, commands, host_.wall_now());
-  ExpectedWork work = work_.of(keyspace, commands);
+  if (request.mixed_run) {
+    FLUX_RETURN_IF_ERROR(estimate_mixed_run(request, work));
+  } else {
+    work = work_.of(request.keyspace, request.commands);
+  }
   if (is_run) work = {};  // its size bounds what it copies
-  if (ahead_.is_needed()) work_.add_reads(commands.size(), work);
-  return work;
+  if (evictor_.counts_uses()) evictor_.note_request(request.keyspace.id, request.commands, host_.wall_now());
+  if (ahead_.is_needed()) work_.add_reads(request.commands.size(), work);
+  return {};
+}
+
+Status WritePath::estimate_mixed_run(const api::WriteRequest& run, ExpectedWork& work) {
+  if (!gate_.is_open() && gate_.removes_awaited(run))
+    return {ErrorCode::kPrecondition, "a mixed run cannot remove elements that clients wait for"};
+  work_.growth().note_progress(queue_.first_under_way(), replica_.next_ticket());
+  // The sizes of values may have to come from a disk.
+  const MonoTime until = ahead_.is_needed() ? host_.loop().precise_now() + kEstimateMax : MonoTime::infinite();
+  const size_t bytes = work_.of_mixed_run(run, [&] { return host_.loop().precise_now() >= until; });
+  if (bytes > api::kEntryWorkTarget) {
+    FLUX_PROBE("a mixed run is too much work");
+    return {ErrorCode::kTooLarge, "the mixed run is too much work; send fewer commands at once"};
+  }
+  work = {.bytes = static_cast<uint32_t>(bytes)};
+  return {};
 }
 
 void WritePath::write(const api::WriteRequest& request, api::WriteDone done, const InLane& order) {
@@ -115,9 +136,9 @@ void WritePath::write(const api::WriteRequest& request, api::WriteDone done, con
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
   if (core().may_propose().ok() && !holds_writes_back() && !queue_.has_pending() && !needs_check &&
       (gate_.is_open() || gate_.lets_pass(request, waiter, host_.loop().now()))) {
-    waiter.work = estimate_work(request.keyspace, request.commands, false);
-    if (Status status = gather(request, waiter); !status.ok()) return refuse(std::move(waiter), status);
-    return replica_.wake();
+    Status status = estimate_work(request, false, waiter.work);
+    if (status.ok()) status = gather(request, waiter);
+    return status.ok() ? replica_.wake() : refuse(std::move(waiter), status);
   }
   WaitingWrite write{.request = {}, .waiter = std::move(waiter)};
   if (Status status = api::append_request(write.request, request); !status.ok())
@@ -194,7 +215,8 @@ void WritePath::route(WaitingWrite write) {
       if (!gate_.is_open() && !gate_.lets_pass(proposal.view(), write.waiter, host_.loop().now()))
         return queue_.add_deferred(std::move(write));
       if (api::is_txn_step(write.request) && take_step(write)) return;
-      write.waiter.work = estimate_work(proposal.keyspace, proposal.commands, proposal.is_run);
+      if (const Status fits = estimate_work(proposal.view(), proposal.is_run, write.waiter.work); !fits.ok())
+        return refuse(std::move(write.waiter), fits);
       const Status gathered = queue_.gather(write.waiter, [&write](std::string& out) {
         out.append(write.request);
         return Status();

@@ -144,7 +144,9 @@ class WritePath {
   Status admit(bool erases_only, std::string_view request = {});
   // Gives a new write its slot and its number.
   void begin(WriteWaiter& waiter);
-  ExpectedWork estimate_work(api::KeyspaceRef keyspace, std::span<const api::Command> commands, bool is_run);
+  // Sets the work of a write that is about to be gathered. Refuses a mixed run whose commands should come apart.
+  Status estimate_work(const api::WriteRequest& request, bool is_run, ExpectedWork& work);
+  Status estimate_mixed_run(const api::WriteRequest& run, ExpectedWork& work);
   // Answers a write that was not accepted.
   void refuse(WriteWaiter waiter, const Status& why);
   // Encodes a request into the next entry.

@@ -138,9 +138,9 @@ void MonitorService::complete(const api::SurveyRequest& request, api::NodeReport
   report.is_over_memory = shared.admission.over_memory();
   report.skips_syncs = shared.options.fsync != FsyncMode::kAlways;
   // A node of version 2 would refuse the whole report.
-  const bool has_version_3 = shared.pin.newest_in_common() >= kVersion3;
+  const bool has_version_3 = shared.all_nodes_support(kVersion3);
   report.has_old_rocksdb = engine_warning(shared.identity.engine) && has_version_3;
-  if (!has_version_3) report.longest_turn.reset();
+  if (!has_version_3) report.longest_turn.reset(), report.lacks_workers = false;
   if (!shared.options.exposure.ok()) report.exposure = shared.options.exposure.message();
   if (parts_.home().is_closed()) report.closed = parts_.home().why_closed().message();
   if (request.samples_after) report.samples = measurements_after(samples_, *request.samples_after);

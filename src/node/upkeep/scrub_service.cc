@@ -147,7 +147,7 @@ class Service final : public UpkeepService {
     std::vector<NodeId> trusted, others;
     const auto found = cluster().upkeep->scrubs.find(group);
     // A node of release 0.2 would send its state although nobody trusts it yet.
-    const bool sources_decide = group == kControlGroup && parts_.shared.pin.newest_in_common() >= kVersion3;
+    const bool sources_decide = group == kControlGroup && parts_.shared.all_nodes_support(kVersion3);
     if (found == cluster().upkeep->scrubs.end() || (!sources_decide && awaits_operator(group))) return {};
     const api::ScrubRecord& record = found->second;
     const ctrl::Group* const known = cluster().config->group(group);

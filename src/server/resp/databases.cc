@@ -44,7 +44,7 @@ struct DatabaseCreation {
 };
 
 bool lacks_database(Session& session, std::string_view database) {
-  if (!is_numbered_database(database) || session.owners() != nullptr) return false;
+  if (!is_numbered_database(database) || owners_for(session) != nullptr) return false;
   const std::string_view name = commands::keyspace_name(database);
   return name != api::kDefaultKeyspaceName && !session.context().admin.keyspace(name) && session.may_select(database);
 }
@@ -61,10 +61,10 @@ bool Session::may_select(std::string_view database) {
 }
 
 Result<api::KeyspaceRef> Session::find_keyspace(std::string_view name) {
-  if (owners() != nullptr) return invalid_argument("another database is not allowed in cluster mode");
+  if (owners_for(*this) != nullptr) return invalid_argument("another database is not allowed in cluster mode");
   const std::optional<api::KeyspaceRef> found = context_.admin.keyspace(name);
   if (!found) return Status(ErrorCode::kNotFound, "no such keyspace");
-  if (!has_version_2()) return check_version_reached(kVersion2, context_.admin.cluster_version());
+  if (!has_version(kVersion2)) return check_version_reached(kVersion2, context_.admin.cluster_version());
   return *found;
 }
 

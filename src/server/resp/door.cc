@@ -193,6 +193,8 @@ class DoorImpl final : public Door, public DoorView {
         const Status status = one_server_->audiences.receive(from, body);
         return done(status.ok() ? Result<std::string>(std::string()) : status);
       }
+      case DoorRequest::kAskAudiences:
+        return done(one_server_->audiences.on_asked(from));
       case DoorRequest::kClients: {
         const Result<ClientCall> call = read_fields<ClientCall>(body, "a call about clients");
         if (!call.ok()) return done(call.status());

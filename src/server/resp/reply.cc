@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <array>
 #include <charconv>
 
@@ -29,6 +30,19 @@ void Reply::integer(int64_t value) { append_number_line(out_, ':', value); }
 void Reply::real(double value) { real(fmt::format("{:.17g}", value)); }
 
 void Reply::bulk(std::string_view bytes) {
+  // For a short string, a second copy costs less than two more appends.
+  constexpr size_t kShortBytesMax = 255;
+  if (bytes.size() <= kShortBytesMax) {
+    std::array<char, kShortBytesMax + 8> whole;
+    char* end = whole.data();
+    *end++ = '$';
+    if (bytes.size() >= 100) *end++ = static_cast<char>('0' + bytes.size() / 100);
+    if (bytes.size() >= 10) *end++ = static_cast<char>('0' + bytes.size() / 10 % 10);
+    *end++ = static_cast<char>('0' + bytes.size() % 10);
+    end = std::copy_n("\r\n", 2, std::ranges::copy(bytes, std::copy_n("\r\n", 2, end)).out);
+    out_.append(whole.data(), static_cast<size_t>(end - whole.data()));
+    return;
+  }
   header('$', bytes.size());
   out_.append(bytes);
   out_.append("\r\n");

@@ -27,8 +27,6 @@ constexpr size_t kUnknownWorkBytes = 32_KiB;
 constexpr Micros kTurnMax = Millis(2);
 constexpr Micros kLongLoopTurn = Millis(10);
 constexpr Micros kTurnMin{100};
-// A run copies its requests, which pays only for small ones.
-constexpr size_t kRunRequestBytesMax = 4_KiB;
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
 // read from; it is closed unless the client begins to read in time.
 constexpr size_t kBacklogBytesMax = 256_MiB;
@@ -48,14 +46,6 @@ constexpr ParserLimits kLimits{.arguments_max = api::kElementsPerCommandMax * 2 
 constexpr ParserLimits kStrangerLimits{
     .arguments_max = 10, .bulk_bytes_max = 16_KiB, .inline_bytes_max = 16_KiB, .excess = "unauthenticated"};
 constexpr Micros kLoginTimeout = Millis(10'000);
-
-// nullopt: the read is not fit for a run.
-std::optional<GroupId> group_for_run(Session& session, const api::ReadRequest& request) {
-  const auto* const get = std::get_if<api::GetRequest>(&request.what);
-  if (get == nullptr || get->keys.size() != 1 || get->query.aspect == api::Aspect::kUse) return std::nullopt;
-  if (get->wanted().aspect != api::Aspect::kString && !session.has_version_2()) return std::nullopt;
-  return session.kv().group_for_run(request.keyspace, get->keys.front());
-}
 
 void show_to_monitors(Session& session, Arguments arguments) {
   static const uint32_t kAdmin = acl::find_category("admin");
@@ -97,7 +87,7 @@ void Session::detach() {
   replies_.is_closed() ? blocking_.hang_up() : blocking_.abandon();
   monitor_.reset();
   tracking_.reset();
-  turns_.clear();
+  replies_.detach();
   for (env::TimerId* const timer : {&login_timeout_, &pause_timer_, &stall_timer_}) {
     if (*timer != env::TimerId()) context_.loop.cancel(std::exchange(*timer, {}));
   }
@@ -204,32 +194,25 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     current_.touch = runs ? touch_of(*current_.command, parser_.arguments(), settings_.keyspace.id) : Touch();
     if (transaction_ != nullptr && runs && is_queuing())
       current_.touch.reads_afterwards = transaction_->has_read_of_connection();
-    if (context_.controls.pause.may_be_on() && must_wait_for_pause()) break;
-    const bool is_ordered = settings_.cross_group == api::CrossGroup::kOrdered,
-               more_follow = consumed + size < data.size();
-    const RequestOrder::Way way =
-        is_ordered ? order_.way_over_groups(current_.touch, more_follow) : order_.way_of(current_.touch, more_follow);
-    if (way == RequestOrder::Way::kWait) {
-      order_.held_back(current_.touch);
-      hold_back(current_.touch);
+    if (context_.controls.pause.may_be_on() && must_wait_for_pause(current_.command)) {
+      hold_back({});
       break;
     }
-    current_.in_log = way == RequestOrder::Way::kInLog;
-    consumed += size;
     current_.bytes = size;
-    const bool is_in_pipeline = consumed < data.size() || reads_.has_unsent_runs() || has_write_runs_;
-    current_.may_join_run = is_in_pipeline && !is_ordered && current_.touch.effect != Effect::kNone &&
-                            !current_.in_log && size <= kRunRequestBytesMax && !current_.command->needs_connection();
-    if (!current_.may_join_run && reads_.has_unsent_runs()) reads_.send_runs();
+    current_.has_followers = consumed + size < data.size();
+    if (!choose_way(parser_.arguments())) break;
+    consumed += size;
     // The store bounds the work of the other commands.
     const bool is_timed = consumed < data.size() && current_.command != nullptr && current_.command->needs_connection();
     if (is_timed && began == MonoTime()) began = context_.loop.precise_now();
     dispatch(parser_.arguments());
     if (is_timed) yield_if_long(began);
     current_.arguments = {};
-    current_.may_join_run = false;
+    current_.may_join_run = current_.is_queued = false;
   }
+  current_.has_followers = false;
   preparation_.forget_script();
+  if (!mixed_.empty()) mixed_.send();
   if (reads_.has_unsent_runs()) reads_.send_runs();
   if (std::exchange(has_write_runs_, false)) context_.kv.send_runs();
   if (closing_ || replies_.is_closed()) consumed = data.size();
@@ -237,6 +220,32 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   input_bytes_ = data.size() - consumed;
   count_waiting();
   return consumed;
+}
+
+bool Session::choose_way(Arguments arguments) {
+  const Touch& touch = current_.touch;
+  const bool more_follow = current_.has_followers;
+  current_.in_log = false;
+  current_.is_queued =
+      mixed_.wants(touch, more_follow) && mixed_.takes(current_.command, arguments, touch, current_.bytes);
+  if (current_.is_queued) return true;
+  // The queued requests will be sent with the settings that the connection has then.
+  const bool needs_connection = current_.command != nullptr && current_.command->needs_connection();
+  if (!mixed_.empty() && (touch.effect != Effect::kNone || needs_connection) && !mixed_.make_way())
+    return hold_back(touch), false;
+  const bool is_ordered = settings_.cross_group == api::CrossGroup::kOrdered;
+  const RequestOrder::Way way =
+      is_ordered ? order_.way_over_groups(touch, more_follow) : order_.way_of(touch, more_follow);
+  if (way == RequestOrder::Way::kWait) {
+    order_.held_back(touch);
+    return hold_back(touch), false;
+  }
+  current_.in_log = way == RequestOrder::Way::kInLog;
+  const bool is_in_pipeline = more_follow || reads_.has_unsent_runs() || has_write_runs_;
+  current_.may_join_run = is_in_pipeline && !is_ordered && touch.effect != Effect::kNone && !current_.in_log &&
+                          current_.bytes <= kRunRequestBytesMax && !needs_connection;
+  if (!current_.may_join_run && reads_.has_unsent_runs()) reads_.send_runs();
+  return true;
 }
 
 void Session::yield_if_long(MonoTime began) {
@@ -280,27 +289,36 @@ void Session::set_parser_limits() {
 }
 
 uint64_t Session::open_slot() {
+  const MonoTime now = context_.loop.now();
   replies_.add({.touch = current_.touch,
                 .in_log = current_.in_log,
+                .is_queued = current_.is_queued,
+                .follows_in_run =
+                    (current_.is_queued || current_.may_join_run) && !replies_.empty() && replies_.back().began == now,
                 .is_muted = settings_.muted_requests != 0,
                 .protocol = settings_.protocol,
                 .command = current_.command,
-                .began = context_.loop.now()});
+                .began = now});
   if (current_.command != nullptr && current_.command->first_key > 0 && context_.requests != nullptr) {
     const auto first = static_cast<size_t>(current_.command->first_key);
     if (first < current_.arguments.size()) replies_.back().key.set(current_.arguments[first]);
   }
-  order_.begin(current_.touch, current_.in_log);
+  if (!current_.is_queued) order_.begin(current_.touch, current_.in_log);
   if (current_.touch.effect == Effect::kWrite) write_bytes_ += replies_.back().write_bytes = current_.bytes;
   return replies_.next() - 1;
 }
 
 void Session::write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) {
-  if (!commands.empty() && api::writes_more(commands.front())) current_.bytes += kUnknownWorkBytes;
+  if (!current_.is_queued && current_.may_join_run && current_.has_followers && commands.size() == 1)
+    current_.is_queued = mixed_.wants(commands.front()) &&
+                         mixed_.takes(current_.command, current_.arguments, current_.touch, current_.bytes);
+  if (!current_.is_queued && !commands.empty() && api::writes_more(commands.front()))
+    current_.bytes += kUnknownWorkBytes;
   const uint64_t number = open_slot();
   ReplySlot& slot = replies_.back();
   slot.write_format = format;
   slot.extra = extra;
+  if (slot.is_queued) return mixed_.add_write(number, commands, all_or_nothing);
   const bool may_join_run = current_.may_join_run && &kv() == &context_.kv;
   has_write_runs_ = has_write_runs_ || may_join_run;
   kv().write({.commands = commands,
@@ -311,43 +329,21 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
               .may_join_run = may_join_run,
               .cross_group = settings_.cross_group},
              [self = SessionPtr(this), number](const api::WriteReply& answer) {
-               const ReplySlot& at = self->replies_.at(number);
-               const WriteFormatter formatter = at.write_format;
-               const int64_t given = at.extra;
-               self->replies_.note_end(at, answer.status.code(), answer.stages);
                if (answer.status.ok()) self->history_.note_written(answer);
                if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
-               if (answer.status.ok() && at.touch.key != 0) {
-                 self->order_.written(at.touch, answer.position.version);
-               }
-               self->complete(number, [&](Reply& reply) {
-                 if (!answer.status.ok()) return reply.error(answer.status);
-                 formatter(reply, answer, given);
-               });
+               const Touch& touch = self->replies_.at(number).touch;
+               if (answer.status.ok() && touch.key != 0) self->order_.written(touch, answer.position.version);
+               self->replies_.write_answer(number, answer);
+               self->finish(number);
              });
 }
 
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
-  request.keyspace = settings_.keyspace;
-  request.cross_group = settings_.cross_group;
-  settings_.read_level.set_in(request);
-  // A value that is older than its watched version would pass the guard. One that is older than its invalidation would
-  // stay in the client's cache.
-  if (transaction_ != nullptr || tracking_ != nullptr) request.consistency = api::Consistency::kLinearizable;
-  const std::optional<GroupId> group = current_.may_join_run ? group_for_run(*this, request) : std::nullopt;
-  std::string bytes;
-  if (const Status status = group ? Status() : api::OwnedRead::encode(request, bytes); !status.ok()) {
-    return reply([&](Reply& reply) { reply.error(status); });
-  }
   const uint64_t number = open_slot();
   ReplySlot& slot = replies_.back();
   slot.read_format = format;
   slot.extra = extra;
-  if (group) return reads_.join_run(*group, number, request);
-  slot.bytes = std::move(bytes);
-  if (current_.may_join_run) reads_.send_runs();  // a later read must not show an older value
-  current_.in_log ? reads_.read_in_log(number, std::get<api::GetRequest>(request.what))
-                  : reads_.send_read(number, request);
+  slot.is_queued ? mixed_.add_read(number, request) : reads_.begin(number, request, current_.may_join_run);
 }
 
 void Session::set_read_level(const ReadLevel& level) {
@@ -362,12 +358,7 @@ void Session::set_read_level(const ReadLevel& level) {
 }
 
 void Session::in_turn(absl::AnyInvocable<void(uint64_t slot)> task) {
-  turns_[open_slot()] = std::move(task);
-  take_turn();
-}
-
-void Session::take_turn() {
-  if (turns_.begin()->first == replies_.first()) turns_.extract(turns_.begin()).mapped()(replies_.first());
+  replies_.await_turn(open_slot(), std::move(task));
 }
 
 void Session::watch_for_hangup(bool on) {
@@ -382,25 +373,22 @@ void Session::count_waiting() {
 
 void Session::finish(uint64_t number) {
   if (const ReplySlot& slot = replies_.at(number); !slot.done) [[likely]] {
-    order_.end(slot.touch, slot.in_log);
+    if (!slot.is_queued) order_.end(slot.touch, slot.in_log);
     write_bytes_ -= slot.write_bytes;
     replies_.finish(number);
   } else {
     replies_.write_done();
   }
+  mixed_.send_soon();
   if (replies_.is_closed()) return;
   if (tracking_ != nullptr) [[unlikely]]
     tracking_->send_due(replies_.first());
   count_waiting();
-  replies_.stream().wrote();
+  replies_.flush();
   if (closing_ && replies_.empty()) return replies_.stream().close_after_flush();
   if (reads_.has_postponed()) reads_.repeat_postponed();
   // Not from here: the task may finish its slot, and the next task the next one.
-  if (!turns_.empty() && turns_.begin()->first == replies_.first()) {
-    context_.loop.post([self = SessionPtr(this)] {
-      if (!self->turns_.empty()) self->take_turn();
-    });
-  }
+  if (replies_.is_turn_due()) context_.loop.post([self = SessionPtr(this)] { self->replies_.take_turn(); });
   if (!held_back_) return;
   if (replies_.is_full() || (replies_.size() <= kPendingResume && write_bytes_ <= kWriteBytesMax / 2)) go_on();
 }
@@ -414,7 +402,7 @@ void Session::hold_back(Touch next) {
 
 void Session::go_on() {
   if (replies_.is_full()) return read_ahead();
-  if (pauses_ != 0 || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
+  if (pauses_ != 0 || mixed_.holds_back() || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
   held_back_ = false;
   order_.goes_on(context_.loop.now() == held_since_);
   backlog_.empty() ? replies_.stream().resume_reading() : take_backlog_soon();
@@ -426,6 +414,7 @@ void Session::on_drained(env::Stream&) {
   count_waiting();
   if (subscriptions_ != nullptr) subscriptions_->on_drained();
   reads_.repeat_postponed();
+  mixed_.send_soon();
   if (held_back_) go_on();
 }
 

@@ -1,9 +1,8 @@
 // One RESP connection.
 //
 // Replies leave in the order of requests, and effects take place in that order, too. Reads overlap with reads, and
-// writes with writes. A read between writes runs in the log, with them, if it needs only the value of one key. Any
-// other read waits for the earlier writes of the connection, and a write waits for the earlier reads that are not in
-// the log (docs/design/0002-read-write-order.md).
+// writes with writes. Reads and writes of one key each travel together, through the log. Any other read waits for the
+// earlier writes of the connection, and any other write for the earlier reads (docs/design/0002-read-write-order.md).
 //
 // Owned by one loop. Requests under way keep it alive.
 #pragma once
@@ -21,7 +20,7 @@
 #include "server/resp/command.h"
 #include "server/resp/parser.h"
 #include "server/resp/pipeline/backlog.h"
-#include "server/resp/pipeline/read_pipeline.h"
+#include "server/resp/pipeline/mixed_pipeline.h"
 #include "server/resp/preparation.h"
 #include "server/resp/scripts/library_changes.h"
 #include "server/resp/tracking/tracking_link.h"
@@ -56,13 +55,10 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   }
   // The consistency of the reads of this connection. kDefault: as the node is set. A session begins at its positions.
   void set_read_level(const ReadLevel& level);
-  // The owners of the slots, to which the client is redirected; null if this node serves it every key.
-  const api::SlotOwners* owners() const {
-    return settings_.forwards || !settings_.keyspace.is_default()
-               ? nullptr
-               : context_.owners;  // clients route only in the default keyspace
+  bool has_version(ClusterVersion version) override {
+    if (known_version_ < version) known_version_ = context_.admin.cluster_version();
+    return known_version_ >= version;
   }
-  bool has_version_2() { return has_version_2_ = has_version_2_ || context_.admin.cluster_version() >= kVersion2; }
   access::Principal& principal() { return principal_; }
   const Command& command() const override { return *current_.command; }
   bool closed() const { return replies_.is_closed(); }
@@ -161,6 +157,8 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
  private:
   // Begins the requests that may begin, until they have `bytes_max`, and returns their size.
   size_t take_requests(std::string_view data, size_t bytes_max);
+  // Decides how the current request runs. Returns false if it is held back.
+  bool choose_way(Arguments arguments);
   void take_backlog();
   void take_backlog_soon();
   // Decides whether more input is read while requests are held back.
@@ -171,18 +169,19 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void yield_if_long(MonoTime began);
   // Runs the handler of the current request while tracking is on.
   void run_tracked(Arguments arguments);
-  // Whether the current request must wait because of CLIENT PAUSE. If so, holds it back.
-  bool must_wait_for_pause();
   // A client that has to log in first may send only small requests.
   void set_parser_limits();
   void count_waiting();
-  void take_turn();
   // Stops reading input until go_on(). `next` is what the request that must wait does.
   void hold_back(Touch next);
 
   // ReadOwner
   // Is called again for each further piece of a large reply.
   void finish(uint64_t number) override;
+  // A value that is older than its watched version would pass the guard. One that is older than its invalidation would
+  // stay in the client's cache.
+  bool needs_newest() const override { return transaction_ != nullptr || tracking_ != nullptr; }
+  bool must_wait_for_pause(const Command* command) override;
   void on_postponed() override {
     if (held_back_ && !replies_.is_closed() && replies_.is_full()) read_ahead();
   }
@@ -196,15 +195,17 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   env::TimerId login_timeout_;  // runs only if the client had to log in when it came
   ClientSettings settings_;
   ClientHistory history_;
-  bool has_version_2_ = false;
+  ClusterVersion known_version_;  // the cluster has reached it
   std::function<void()> on_closed_;
 
   struct {
     const Command* command = nullptr;
     Arguments arguments;
     Touch touch;
-    bool in_log = false;        // it is a read that runs in the log
-    bool may_join_run = false;  // it is a small read or write of a pipeline, and no read in the log
+    bool in_log = false;         // it is a read that runs in the log
+    bool may_join_run = false;   // it is a small read or write of a pipeline, and no read in the log
+    bool is_queued = false;      // it joins the MixedPipeline
+    bool has_followers = false;  // the client has sent other requests after it
     size_t bytes = 0;
     bool is_in_exec = false;
   } current_;  // the request that is being begun
@@ -212,10 +213,10 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   // Requests under way
   RequestOrder order_;
   ReadPipeline reads_{{*this, context_, info_, settings_, history_, replies_, order_}};
+  MixedPipeline mixed_{{*this, context_, info_, settings_, history_, replies_, order_}, reads_};
   size_t write_bytes_ = 0;
-  bool has_write_runs_ = false;                                   // the service keeps some; only in take_requests()
-  std::map<uint64_t, env::TimerId> sleeps_;                       // by slot
-  std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;  // by slot
+  bool has_write_runs_ = false;              // the service keeps some; only in take_requests()
+  std::map<uint64_t, env::TimerId> sleeps_;  // by slot
 
   // Input
   size_t input_bytes_ = 0;  // that were not consumed yet
@@ -252,6 +253,11 @@ inline api::KvService* scripts_of(Session& session) {
 inline api::FeedService* feeds_of(Session& session) {
   const CallerPtr& caller = session.principal().caller();
   return caller != nullptr ? caller->services().feeds : session.context().feeds;
+}
+// The owners of the slots, to which the client is redirected; null if this node serves it every key. Clients route only
+// in the default keyspace.
+inline const api::SlotOwners* owners_for(Session& session) {
+  return session.settings().forwards || !session.keyspace().is_default() ? nullptr : session.context().owners;
 }
 // Null unless this is a gateway.
 inline RelayLink* relay_of(Session& session) {

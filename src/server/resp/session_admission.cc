@@ -173,9 +173,9 @@ bool admit(Session& session, const Command* command, Arguments arguments, size_t
                                     session.settings().unselected));
     return false;
   }
-  if (session.owners() == nullptr) return true;
+  if (owners_for(session) == nullptr) return true;
   const Served served = is_read(command->effect) ? session.settings().reads_served : Served::kByLeader;
-  const std::string elsewhere = redirection(*session.owners(), *command, arguments, served);
+  const std::string elsewhere = redirection(*owners_for(session), *command, arguments, served);
   if (!elsewhere.empty()) session.reply_error(elsewhere);
   return elsewhere.empty();
 }

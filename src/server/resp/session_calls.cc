@@ -5,7 +5,7 @@
 
 namespace flux::server::resp {
 
-bool CallLink::has_version_2() { return session_.has_version_2(); }
+bool CallLink::has_version_2() { return session_.has_version(kVersion2); }
 
 Status CallLink::check_version(ClusterVersion version) {
   if (version <= kVersion2 && has_version_2()) return {};

@@ -33,9 +33,9 @@ ClientInfo Session::describe() const {
   return info;
 }
 
-bool Session::must_wait_for_pause() {
-  if (current_.command == nullptr || current_.command->in_pause == InPause::kPasses) return false;
-  const bool writes = current_.command->in_pause == InPause::kWaitsAsWrite;
+bool Session::must_wait_for_pause(const Command* command) {
+  if (command == nullptr || command->in_pause == InPause::kPasses) return false;
+  const bool writes = command->in_pause == InPause::kWaitsAsWrite;
   const Micros left = context_.controls.pause.time_left(writes, context_.loop.now());
   if (left <= Micros(0)) return false;
   context_.loop.cancel(pause_timer_);
@@ -43,11 +43,11 @@ bool Session::must_wait_for_pause() {
     pause_timer_ = {};
     on_pause_ended();
   });
-  hold_back({});
   return true;
 }
 
 void Session::on_pause_ended() {
+  mixed_.send_soon();
   if (held_back_) go_on();
 }
 
@@ -93,7 +93,7 @@ void Session::run_tracked(Arguments arguments) {
   // The store never answers inside a call, so a request that has its reply has failed. A blocking one counts when
   // it ends: invalidations must not wait for it.
   const bool is_under_way = slot >= replies_.first() && slot < replies_.next() && !replies_.at(slot).done;
-  if (is_under_way && !is_exec && !blocking_.has_call() && !turns_.contains(slot))
+  if (is_under_way && !is_exec && !blocking_.has_call() && !replies_.awaits_turn(slot))
     tracking_->on_request(slot, command, arguments);
   if (!command.keeps_caching && !is_queuing()) tracking_->end_exception();
 }

@@ -59,6 +59,7 @@ class HeldService final : public api::KvService {
  public:
   void write(const api::WriteRequest& request, api::WriteDone done) override {
     last_durability = request.durability;
+    if (request.mixed_run) mixed_runs.emplace_back(request.commands.size(), request.mixed_run->firm_commands);
     write_calls += request.may_join_run ? 'j' : 'w';
     writes.push_back(std::move(done));
   }
@@ -76,8 +77,9 @@ class HeldService final : public api::KvService {
     last_consistency = request.consistency;
     reads.push_back(std::move(done));
   }
+  int group_offset = 0;
   std::optional<GroupId> group_for_run(api::KeyspaceRef, std::string_view key) const override {
-    return knows_groups ? std::optional(GroupId(static_cast<uint8_t>(key.front()))) : std::nullopt;
+    return knows_groups ? std::optional(GroupId(static_cast<uint8_t>(key.front() + group_offset))) : std::nullopt;
   }
   // The versions of answers ascend by default, as those of a group do.
   void answer_write(size_t i, bool applied = true, uint64_t version = 0) {
@@ -108,7 +110,8 @@ class HeldService final : public api::KvService {
   }
   std::vector<api::WriteDone> writes;
   std::vector<api::ReadDone> reads;
-  std::vector<std::string> last_keys;  // of the newest read
+  std::vector<std::pair<size_t, size_t>> mixed_runs;  // their commands, and the firm ones
+  std::vector<std::string> last_keys;                 // of the newest read
   std::vector<std::vector<std::string>> all_keys;
   std::vector<std::pair<api::Aspect, std::string>> last_queries;  // of a run
   std::string write_calls;    // w: a write; j: one that may join a run; s: send_runs()

@@ -59,7 +59,7 @@ struct KeysWalk {
   static inline const acl::CommandId kKeys = acl::find_command("keys");
 
   SessionPtr session;
-  const api::SlotOwners* owners = nullptr;  // as Session::owners()
+  const api::SlotOwners* owners = nullptr;  // as owners_for()
   api::KeyspaceRef keyspace;
   uint64_t slot = 0;
   bool listing = true;  // false: only count the keys
@@ -122,7 +122,7 @@ struct ScanWalk {
 
   ScanWalk(Session& of, ScanArguments asked)
       : session(&of),
-        owners(of.owners()),
+        owners(owners_for(of)),
         keyspace(of.keyspace()),
         slot(of.open_slot()),
         account(of.principal().account()),
@@ -165,7 +165,7 @@ struct ScanWalk {
   }
 
   const SessionPtr session;
-  const api::SlotOwners* const owners;  // as Session::owners()
+  const api::SlotOwners* const owners;  // as owners_for()
   const api::KeyspaceRef keyspace;
   const uint64_t slot;
   const access::AccountPtr account;  // sees only his keys
@@ -208,7 +208,7 @@ struct RandomKeySearch {
 std::unique_ptr<KeysWalk> walk_of(Session& session) {
   auto walk = std::make_unique<KeysWalk>(SessionPtr(&session));
   walk->account = session.principal().account();
-  walk->owners = session.owners();
+  walk->owners = owners_for(session);
   walk->keyspace = session.keyspace();
   walk->slot = session.open_slot();
   return walk;
@@ -308,7 +308,7 @@ void scan_in_script(Call& call, Arguments arguments) {
 }  // namespace
 
 static void cmd_dbsize(Session& session, Arguments) {
-  if (session.owners() != nullptr) return count_own_keys(session);
+  if (owners_for(session) != nullptr) return count_own_keys(session);
   session.read({.what = api::CountRequest{}}, [](commands::Reply& reply, const api::ReadReply& answer, int64_t) {
     reply.integer(static_cast<int64_t>(answer.count));
   });

@@ -30,6 +30,10 @@ void call_through_node(Session& session, const ClientCall& call, ClientReport ow
       });
 }
 
+bool reaches_other_nodes(const SessionContext& context) {
+  return context.proxy != nullptr ? context.admin.cluster_version() >= kVersion3 : context.one_server != nullptr;
+}
+
 }  // namespace
 
 void OneServer::call_own_clients(const ClientCall& call, ClientsDone done) {
@@ -63,8 +67,7 @@ void OneServer::call_all_clients(env::Loop& home, ClientCall call, ClientsDone d
 
 bool covers_cluster(Session& session) {
   const SessionContext& context = session.context();
-  if (session.settings().covers_only_node || context.owners != nullptr) return false;
-  return context.proxy != nullptr ? context.admin.cluster_version() >= kVersion3 : context.one_server != nullptr;
+  return !session.settings().covers_only_node && context.owners == nullptr && reaches_other_nodes(context);
 }
 
 void call_clients(Session& session, ClientCall call, absl::AnyInvocable<void(Result<ClientReport>)> done) {
@@ -81,8 +84,8 @@ void call_clients(Session& session, ClientCall call, absl::AnyInvocable<void(Res
 }
 
 void when_known_everywhere(Session& session, env::Task done) {
-  if (!covers_cluster(session)) return done();
   SessionContext& context = session.context();
+  if (!reaches_other_nodes(context)) return done();
   if (context.proxy == nullptr) return context.one_server->audiences.when_known(context.loop, std::move(done));
   relay_of(session)->send({.subscriber = 0, .words = {kRelayedAudience}},
                           [done = std::move(done)](const auto&) mutable { done(); });

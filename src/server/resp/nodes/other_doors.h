@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 #include <set>
+#include <span>
 #include <string_view>
 #include <vector>
 
@@ -15,13 +16,14 @@
 namespace flux::server::resp {
 
 // The first byte of a request between doors (docs/formats/peer.md).
-enum class DoorRequest : uint8_t { kAudiences = 1, kClients = 2, kReadiness = 3 };
+enum class DoorRequest : uint8_t { kAudiences = 1, kClients = 2, kReadiness = 3, kAskAudiences = 4 };
 
-// See node::Node::other_nodes() and call_door(). Null: there are no other nodes.
+// See node::Node::other_nodes(), call_door() and multicast(). Null: there are no other nodes.
 struct NodeLinks {
   NodeId self = kNobody;
   std::function<std::vector<NodeId>()> others = {};
   std::function<void(NodeId, std::string_view request, api::CallDone)> call = {};
+  std::function<void(size_t loop, std::span<const NodeId>, std::string_view message)> multicast = {};
 };
 
 class OtherDoors {
@@ -31,8 +33,12 @@ class OtherDoors {
 
   OtherDoors(env::Loop& loop, NodeLinks links) : loop_(loop), links_(std::move(links)) {}
 
-  // Thread-safe.
+  // Ascending. Thread-safe.
   std::vector<NodeId> nodes() const { return links_.others ? links_.others() : std::vector<NodeId>(); }
+  // Call it on the loop with that number.
+  void multicast(size_t loop, std::span<const NodeId> to, std::string_view message) const {
+    links_.multicast(loop, to, message);
+  }
   bool is_late(NodeId node) const;
   // `done` runs in a later turn, when the node has answered or its link has failed.
   void call(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done);

@@ -11,7 +11,7 @@ std::string_view eviction_policy_name(const api::AdminService& admin, std::strin
 
 void get_eviction_policy(Session& session, std::string_view command, PolicyDone done) {
   const std::string_view keyspace = session.keyspace_name();
-  if (relay_of(session) == nullptr || !session.has_version_2()) {
+  if (relay_of(session) == nullptr || !session.has_version(kVersion2)) {
     return done(eviction_policy_name(session.context().admin, keyspace));
   }
   RelayRequest request{.subscriber = 0, .words = {"config", "get", kEvictionSetting, keyspace}};

@@ -25,6 +25,29 @@ bool concerns_only_some(const api::ReadReply& failed) {
 
 }  // namespace
 
+void ReadPipeline::begin(uint64_t number, api::ReadRequest& request, bool may_join_run) {
+  request.keyspace = settings_.keyspace;
+  request.cross_group = settings_.cross_group;
+  settings_.read_level.set_in(request);
+  if (owner_.needs_newest()) request.consistency = api::Consistency::kLinearizable;
+  if (const std::optional<GroupId> group = may_join_run ? group_for_run(request) : std::nullopt)
+    return join_run(*group, number, request);
+  ReplySlot& slot = replies_.at(number);
+  if (const Status status = api::OwnedRead::encode(request, slot.bytes); !status.ok())
+    return complete(number, [&](Reply& reply) { reply.error(status); });
+  if (has_unsent_runs()) send_runs();  // a later read must not show an older value
+  slot.in_log ? read_in_log(number, std::get<api::GetRequest>(request.what)) : send_read(number, request);
+}
+
+// A gateway caches and joins reads by their keys.
+std::optional<GroupId> ReadPipeline::group_for_run(const api::ReadRequest& request) const {
+  const auto* const get = std::get_if<api::GetRequest>(&request.what);
+  if (context_.proxy != nullptr || get == nullptr || get->keys.size() != 1 || get->query.aspect == api::Aspect::kUse)
+    return std::nullopt;
+  if (get->wanted().aspect != api::Aspect::kString && !owner_.has_version(kVersion2)) return std::nullopt;
+  return owner_.kv().group_for_run(request.keyspace, get->keys.front());
+}
+
 // The positions are added only here. A slot does not store them, since a session of many groups has many.
 void ReadPipeline::add_positions(uint64_t number, api::ReadRequest& request) const {
   if (request.consistency != api::Consistency::kSession) return;
@@ -38,7 +61,7 @@ void ReadPipeline::add_positions(uint64_t number, api::ReadRequest& request) con
 void ReadPipeline::send_read(uint64_t number, api::ReadRequest& request) {
   add_positions(number, request);
   replies_.at(number).sent = ++sends_;
-  owner_.kv().read(request, [this, held = OwnerPtr(&owner_), number](const api::ReadReply& answer) {
+  owner_.kv().read(request, [this, held = ReadOwnerPtr(&owner_), number](const api::ReadReply& answer) {
     const bool is_unusable = !open_runs_.empty() && has_passed_run(number, answer);
     if (!answer_read(number, answer, is_unusable)) postpone(number);
   });
@@ -81,7 +104,7 @@ void ReadPipeline::read_in_log(uint64_t number, const api::GetRequest& get) {
                      .keyspace = settings_.keyspace,
                      .lane = client_.lane(),
                      .cross_group = settings_.cross_group},
-                    [this, held = OwnerPtr(&owner_), number](api::WriteReply answer) {
+                    [this, held = ReadOwnerPtr(&owner_), number](api::WriteReply answer) {
                       const ReplySlot& at = replies_.at(number);
                       const ReadFormatter formatter = at.read_format;
                       const int64_t given = at.extra;
@@ -178,7 +201,7 @@ void ReadPipeline::send_runs() {
     ++sends_;
     open_runs_.emplace(slots.front(), run->group());
     for (const uint64_t slot : slots) replies_.at(slot).sent = sends_;
-    owner_.kv().read(request, [this, held = OwnerPtr(&owner_), run = std::move(run)](const api::ReadReply& answer) {
+    owner_.kv().read(request, [this, held = ReadOwnerPtr(&owner_), run = std::move(run)](const api::ReadReply& answer) {
       on_run_answered(*run, answer);
     });
   }

@@ -29,7 +29,16 @@ class ReadOwner : public boost::intrusive_ref_counter<ReadOwner, boost::thread_u
   // Ends a request whose reply is written.
   virtual void finish(uint64_t slot) = 0;
   virtual void on_postponed() = 0;
+  virtual bool has_version(ClusterVersion version) = 0;
+  // Whether its reads must be linearizable, whatever level the client has chosen.
+  virtual bool needs_newest() const = 0;
+  // Whether a command must wait because of CLIENT PAUSE. If so, the connection goes on when the pause ends.
+  virtual bool must_wait_for_pause(const Command* command) = 0;
 };
+using ReadOwnerPtr = boost::intrusive_ptr<ReadOwner>;
+
+// A run copies its requests, which pays only for small ones.
+inline constexpr size_t kRunRequestBytesMax = 4_KiB;
 
 class ReadPipeline {
  public:
@@ -52,11 +61,9 @@ class ReadPipeline {
         replies_(parts.replies),
         order_(parts.order) {}
 
-  // These two send a read, whose answer fills the slot. REQUIRES: the slot has the encoded read and its formatter.
-  void send_read(uint64_t number, api::ReadRequest& request);
-  void read_in_log(uint64_t number, const api::GetRequest& get);
-  // Keeps a read of one key until send_runs().
-  void join_run(GroupId group, uint64_t slot, const api::ReadRequest& request);
+  // Sends a read with the settings of the connection, or keeps it until send_runs() if it `may_join_run`. Its answer
+  // fills the slot. REQUIRES: the slot has the formatter.
+  void begin(uint64_t number, api::ReadRequest& request, bool may_join_run);
   bool has_unsent_runs() const { return !runs_.empty(); }
   void send_runs();
   bool has_postponed() const { return !postponed_.empty(); }
@@ -64,8 +71,12 @@ class ReadPipeline {
   void repeat_postponed();
 
  private:
-  using OwnerPtr = boost::intrusive_ptr<ReadOwner>;
-
+  // These two REQUIRE that the slot has the encoded read.
+  void send_read(uint64_t number, api::ReadRequest& request);
+  void read_in_log(uint64_t number, const api::GetRequest& get);
+  // nullopt: the read is not fit for a run.
+  std::optional<GroupId> group_for_run(const api::ReadRequest& request) const;
+  void join_run(GroupId group, uint64_t slot, const api::ReadRequest& request);
   template <typename Write>
   void complete(uint64_t number, Write&& write) {
     replies_.write(number, std::forward<Write>(write));

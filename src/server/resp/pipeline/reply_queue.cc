@@ -2,6 +2,24 @@
 
 namespace flux::server::resp {
 
+// The groups of a pipeline answer in different turns, and a system call for each costs more than its commands.
+void ReplyQueue::flush() {
+  constexpr Micros kDelayMax = Millis(2);
+  constexpr size_t kDelayedBytesMax = 16_KiB;
+  if (slots_.empty() || !slots_.front().follows_in_run || is_writing_in_pieces_ ||
+      stream_->unsent_bytes() > kDelayedBytesMax) {
+    if (flush_timer_ != env::TimerId()) context_.loop.cancel(std::exchange(flush_timer_, {}));
+    return stream_->wrote();
+  }
+  if (flush_timer_ == env::TimerId())
+    flush_timer_ = context_.loop.call_after(kDelayMax, [this] { flush_timer_ = {}, stream_->wrote(); });
+}
+
+void ReplyQueue::detach() {
+  turns_.clear();
+  if (flush_timer_ != env::TimerId()) context_.loop.cancel(std::exchange(flush_timer_, {}));
+}
+
 void ReplyQueue::finish(uint64_t number) {
   ReplySlot& slot = at(number);
   slot.done = true;

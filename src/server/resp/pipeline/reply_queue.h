@@ -3,6 +3,7 @@
 // Owned by the connection.
 #pragma once
 
+#include <absl/functional/any_invocable.h>
 #include <absl/functional/function_ref.h>
 
 #include <deque>
@@ -40,7 +41,9 @@ struct ReplySlot {
   bool repeated = false;  // a read that is being sent again
   uint64_t sent = 0;      // a read: when it was sent last, as a count of the ReadPipeline
   Touch touch;
-  bool in_log = false;  // a read that runs in the log
+  bool in_log = false;          // a read that runs in the log
+  bool is_queued = false;       // the MixedPipeline has the request, so the RequestOrder does not
+  bool follows_in_run = false;  // it is a small request that came together with the one before
   bool is_muted = false;
   bool continues_reply = false;  // of the slot before
   bool is_in_pieces = false;
@@ -66,6 +69,10 @@ class ReplyQueue {
   void close() { closed_ = true, write_done(); }
   bool is_closed() const { return closed_; }
   void drop_stream() { stream_.reset(); }
+  // Has the stream send its outbox. While the rest of a pipeline is about to be answered, that waits for a moment.
+  void flush();
+  // Ends all waiting. Call it before drop_stream(), and before the queue or its context is destroyed.
+  void detach();
 
   // --- Slots, until their reply has left
   ReplySlot& add(ReplySlot&& slot) { return slots_.emplace_back(std::move(slot)); }
@@ -81,6 +88,17 @@ class ReplyQueue {
   }
   bool is_inside_reply() const { return !slots_.empty() && slots_.front().continues_reply; }
 
+  // --- Tasks that run once the replies before their slot have left
+  void await_turn(uint64_t number, absl::AnyInvocable<void(uint64_t slot)> task) {
+    turns_[number] = std::move(task);
+    take_turn();
+  }
+  bool awaits_turn(uint64_t number) const { return turns_.contains(number); }
+  bool is_turn_due() const { return !turns_.empty() && turns_.begin()->first == first_; }
+  void take_turn() {
+    if (is_turn_due()) turns_.extract(turns_.begin()).mapped()(first_);
+  }
+
   // --- Replies
   template <typename Write>
   void write(uint64_t number, Write&& write_reply) {
@@ -94,6 +112,14 @@ class ReplyQueue {
     if (out.size() > before && out[before] == '-') count_error(place, std::string_view(out).substr(before + 1));
     if (place.is_muted) out.resize(before);
     context_.stats.usage.sent(out.size() - before);
+  }
+  // The same for the answer to a write. It also calls note_end().
+  void write_answer(uint64_t number, const api::WriteReply& answer) {
+    const ReplySlot& slot = at(number);
+    note_end(slot, answer.status.code(), answer.stages);
+    write(number, [&](Reply& reply) {
+      answer.status.ok() ? slot.write_format(reply, answer, slot.extra) : reply.error(answer.status);
+    });
   }
   // Instead of write(), for a slot that has the formatter of a read.
   void write_in_pieces(uint64_t number, const api::ReadReply& answer);
@@ -141,6 +167,8 @@ class ReplyQueue {
   uint64_t first_ = 0;                                             // the number of slots_.front()
   std::map<uint64_t, std::string> pushes_;                         // by the slot whose reply they follow
   std::map<uint64_t, std::unique_ptr<PiecewiseReply>> in_pieces_;  // by slot
+  std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;   // by slot
+  env::TimerId flush_timer_;
   bool is_writing_in_pieces_ = false;
   size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies
   ByteShare waiting_bytes_;

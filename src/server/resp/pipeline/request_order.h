@@ -47,6 +47,9 @@ class RequestOrder {
   // A request is under way from begin() to end(). `in_log`: it is a read in the log.
   void begin(const Touch& touch, bool in_log);
   void end(const Touch& touch, bool in_log);
+  size_t writes() const { return writes_; }
+  bool has_wide_writes() const { return wide_writes_ > 0; }
+  bool has_reads() const { return reads_ + reads_in_log_ > 0; }
 
   // --- For a single-key request in the log. REQUIRES: it is under way. -----------------------------------------------
   // Records the version with which a write was answered.

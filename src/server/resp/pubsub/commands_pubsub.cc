@@ -146,10 +146,19 @@ void show_counts(Session& session, Arguments words) {
   });
 }
 
+// Before cluster version 3, a gateway confirms a subscription without waiting for the other nodes.
+void send_to_other_nodes(SessionContext& context, const Message& message) {
+  OneServer* const server = context.admin.cluster_version() >= kVersion3 ? context.one_server : nullptr;
+  const auto receivers =
+      server != nullptr ? server->audiences.receivers_of(message, context.loop.precise_now()) : std::nullopt;
+  if (!receivers) return context.broadcast(write_fields(message));
+  if (!receivers->empty()) server->doors.multicast(context.loop_number, *receivers, write_fields(message));
+}
+
 }  // namespace
 
 size_t publish_everywhere(SessionContext& context, Message message, bool counts_all) {
-  if (context.broadcast) context.broadcast(write_fields(message));
+  if (context.broadcast) send_to_other_nodes(context, message);
   const size_t distant = counts_all ? context.pubsub.distant().count_receivers(message.channel, message.is_sharded) : 0;
   return distant + context.pubsub.publish(context.loop_number, std::move(message));
 }

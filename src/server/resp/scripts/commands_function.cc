@@ -178,7 +178,7 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
     const Transaction::Queued& queued = transaction.queue()[draft.commands_seen];
     if (!queued.command->changes_libraries || std::cmp_greater(queued.count, queued.command->words_max)) continue;
     const Result<api::LibraryChange> change = parse_queued_change(transaction.arguments_of(queued));
-    if (!change.ok() || !session.has_version_2()) continue;
+    if (!change.ok() || !session.has_version(kVersion2)) continue;
     const Result<LibrariesByName> added = new_libraries_of(*change, [&] { return is_late; });
     if (is_late()) return invalid_argument("the libraries of this transaction load too slowly; load them before MULTI");
     if (!added.ok()) continue;

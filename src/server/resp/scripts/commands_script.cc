@@ -211,7 +211,7 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                   .reports_reads = session.tracking() != nullptr && session.tracking()->wants_reads() &&
                                                    has_version_3,
                                   .counts_all = counts_all});
-  if (!counts_all && may_publish(*script, others) && session.has_version_2()) {
+  if (!counts_all && may_publish(*script, others) && session.has_version(kVersion2)) {
     const std::vector<Audience> audiences =
         session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
     if (!audiences.empty()) append_fields(bytes, audiences);

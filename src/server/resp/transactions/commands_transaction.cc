@@ -29,10 +29,11 @@ std::string_view denial_in_transaction(acl::Verdict verdict) {
 // The replies of these have no limit together, and they run in one turn.
 constexpr size_t kConnectionCommandsMax = 100;
 
-// Whether the work and the result of a command are as small as its arguments.
+// Whether the result of a command is as small as its arguments. Its work is, too, or the leader can estimate it.
 bool is_plain_write(const api::Command& command) {
   if (std::holds_alternative<api::Operation>(command)) return api::fits_run(command);
   if (const auto* put = std::get_if<api::Put>(&command)) return !put->return_old;
+  if (const auto* expiry = std::get_if<api::SetExpiry>(&command)) return !expiry->return_value;
   if (const auto* erase = std::get_if<api::Delete>(&command)) return !erase->return_old;
   return std::holds_alternative<api::Increment>(command) || std::holds_alternative<api::Compare>(command) ||
          std::holds_alternative<api::HashPut>(command) || std::holds_alternative<api::HashDelete>(command);
@@ -219,7 +220,7 @@ class Execution final : private commands::ProgramCall {
     if (!used) return false;
     if (!keyspace_) keyspace_ = present_ = *used;
     if (std::exchange(present_, *used) == *used) return false;
-    if (!session_->has_version_2()) failure_ = invalid_argument("its keys are in several databases");
+    if (!session_->has_version(kVersion2)) failure_ = invalid_argument("its keys are in several databases");
     return true;
   }
 

@@ -1,0 +1,126 @@
+// Goal: the commands of a mixed run keep their order, whatever becomes of the run.
+#include <gmock/gmock.h>
+
+#include "server/testing/session_test.h"
+
+namespace flux::server::resp {
+namespace {
+
+class MixedRuns : public SessionTest {
+ protected:
+  using Sent = std::vector<std::pair<size_t, size_t>>;
+  MixedRuns() { kv.knows_groups = true, admin.version = kVersion3; }
+
+  // A letter for each result: '+' is a write, '-' a read that was left out, and any other one the value of a read.
+  void answer(size_t i, std::string_view results) {
+    api::WriteReply reply;
+    for (const char& letter : results) {
+      reply.results.push_back(letter == '+'   ? api::CommandResult{.applied = true}
+                              : letter == '-' ? api::CommandResult{.code = ErrorCode::kOverloaded}
+                                              : api::look_result({.found = true, .value = {&letter, 1}}, {}));
+    }
+    std::exchange(kv.writes.at(i), nullptr)(std::move(reply));
+    loop.run();
+  }
+  void fail(size_t i, ErrorCode code) {
+    std::exchange(kv.writes.at(i), nullptr)({.status = Status(code, "why")});
+    loop.run();
+  }
+};
+
+TEST_F(MixedRuns, each_group_gets_one_and_the_next_round_waits_for_all) {
+  feed("PERSIST a\r\nGET a2\r\nGET b\r\nMGET a a3\r\nSET a 1\r\nGET a\r\n");
+  feed("SET b 1\r\nGET b\r\n");
+  ASSERT_EQ(kv.mixed_runs, (Sent{{6, 4}, {1, 0}}));
+  answer(1, "q");
+  EXPECT_EQ(kv.writes.size(), 2U);
+  answer(0, "+prs+t");
+  EXPECT_EQ(taken(), ":1\r\n$1\r\np\r\n$1\r\nq\r\n*2\r\n$1\r\nr\r\n$1\r\ns\r\n+OK\r\n$1\r\nt\r\n");
+  EXPECT_EQ(kv.mixed_runs.back(), (Sent::value_type{2, 0}));
+}
+
+TEST_F(MixedRuns, a_read_that_was_left_out_is_repeated_before_later_writes) {
+  feed("PERSIST a\r\nGET a\r\n");
+  feed("SET a 1\r\n");
+  answer(0, "+-");
+  EXPECT_EQ(kv.writes.size(), 1U);
+  kv.answer_read(0, "x");
+  loop.run();
+  answer(1, "+");
+  EXPECT_EQ(taken(), ":1\r\n$1\r\nx\r\n+OK\r\n");
+}
+
+TEST_F(MixedRuns, a_key_stays_in_one_run_when_its_shard_moves) {
+  feed("PERSIST a\r\nGET a\r\n");
+  feed("SET a 1\r\nGET a\r\n");
+  kv.group_offset = -1;
+  feed("SET a 2\r\n");
+  answer(0, "+x");
+  EXPECT_EQ(kv.mixed_runs, (Sent{{2, 0}, {3, 2}}));
+}
+
+TEST_F(MixedRuns, a_group_that_is_away_fails_the_writes_of_later_rounds_too) {
+  feed("PERSIST a\r\nGET a\r\nSET a 1\r\nSET a 2\r\nSET a 3\r\nSET b 1\r\n");
+  answer(1, "+");
+  fail(0, ErrorCode::kTooLarge);
+  fail(2, ErrorCode::kUnavailable);
+  kv.answer_read(0, "x");
+  loop.run();
+  EXPECT_EQ(kv.writes.size(), 3U);
+  EXPECT_THAT(taken(), ::testing::EndsWith("why\r\n+OK\r\n"));
+}
+
+TEST_F(MixedRuns, too_much_work_is_sent_again_in_halves) {
+  feed("PERSIST a\r\nGET a\r\nPERSIST a\r\nGET a\r\nPERSIST a\r\nGET a\r\n");
+  fail(0, ErrorCode::kTooLarge);
+  answer(1, "+x+");
+  EXPECT_EQ(kv.mixed_runs, (Sent{{6, 4}, {3, 2}, {3, 1}}));
+}
+
+TEST_F(MixedRuns, at_a_full_node_each_command_gets_its_own_verdict) {
+  feed("APPEND a 1\r\nTTL a\r\nDEL a\r\n");
+  fail(0, ErrorCode::kOutOfMemory);
+  fail(1, ErrorCode::kOutOfMemory);
+  EXPECT_EQ(kv.writes.size(), 2U);
+  kv.answer_read(0, "");
+  loop.run();
+  answer(2, "+");
+  EXPECT_THAT(taken(), ::testing::MatchesRegex("-OOM [a-z]*\r\n:-1\r\n:1\r\n"));
+}
+
+TEST_F(MixedRuns, after_an_unknown_outcome_no_write_and_no_overwritten_read_is_repeated) {
+  feed("PERSIST a\r\nGET a\r\nGET a2\r\nSET a 1\r\n");
+  fail(0, ErrorCode::kOutcomeUnknown);
+  EXPECT_EQ(kv.writes.size(), 1U);
+  ASSERT_EQ(kv.all_keys, (std::vector<std::vector<std::string>>{{"a2"}}));
+  kv.answer_read(0, "x");
+  EXPECT_THAT(taken(), ::testing::MatchesRegex("-UNKNOWN .*the read has no answer.*\nx\r\n-UNKNOWN .*"));
+}
+
+TEST_F(MixedRuns, the_next_round_waits_until_the_client_reads) {
+  feed("PERSIST a\r\nGET a\r\nSET a 1\r\n");
+  feed("GET a\r\nSET a 2\r\n");
+  stream.unsent = kUnsentBytesMax + 1;
+  answer(0, "+x+");
+  EXPECT_EQ(kv.writes.size(), 1U);
+  stream.unsent = 0;
+  stream.handler->on_drained(dummy);
+  loop.run();
+  EXPECT_EQ(kv.mixed_runs, (Sent{{3, 2}, {2, 1}}));
+}
+
+TEST_F(MixedRuns, other_requests_wait_for_a_run_but_not_for_mere_writes) {
+  feed("PERSIST a\r\nPERSIST a\r\nMSET a 1 a2 2\r\n");
+  EXPECT_EQ(kv.mixed_runs, Sent());
+  for (size_t i = 0; i < 3; ++i) answer(i, "+");
+  admin.keyspaces["1"] = {.id = KeyspaceId(7)};
+  feed("PERSIST a\r\nGET a\r\nSELECT 1\r\n");
+  answer(3, "+-");
+  EXPECT_EQ(kv.last_keyspace, api::KeyspaceRef());
+  kv.answer_read(0, "x");
+  resume();
+  EXPECT_EQ(session->keyspace().id, KeyspaceId(7));
+}
+
+}  // namespace
+}  // namespace flux::server::resp
