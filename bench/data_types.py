@@ -15,6 +15,7 @@ import threading
 import time
 from typing import Any
 
+import peer_loads
 import peers
 
 # These modules have no type annotations.
@@ -40,11 +41,12 @@ PAIRS = {"fluxkv-1": "valkey", "fluxkv-rocksdb": "kvrocks"}
 def fill(system: Any, kind: str, name: str, count: int) -> None:
     text = {"list": "RPUSH NAME {key}", "set": "SADD NAME {key}", "zset": f"ZADD NAME {SCORE} {{key}}",
             "stream": "XADD NAME * field {key}"}[kind].replace("NAME", name)
-    system.drive(["--load", "--connections", "4", "--pipeline", "64", "--key-space", str(count), *peers.command(text)])
+    system.drive(["--load", "--connections", "4", "--pipeline", "64", "--key-space", str(count),
+                  *peer_loads.command(text)])
 
 
 def flags_of(text: str, members: int, pipeline: int, seconds: float) -> list[str]:
-    return [*peers.command(text), "--key-space", str(members), "--value-size", "16", "--pipeline", str(pipeline),
+    return [*peer_loads.command(text), "--key-space", str(members), "--value-size", "16", "--pipeline", str(pipeline),
             "--connections", str(peers.CONNECTIONS), "--seconds", str(seconds), "--warmup", str(seconds / 4)]
 
 

@@ -5,7 +5,7 @@ import math
 # The ratios of each panel, by its title and the load.
 Panels = dict[str, dict[str, float]]
 
-PANEL_WIDTH, LABEL_WIDTH, ROW_HEIGHT, TOP = 300, 105, 22, 62
+PANEL_WIDTH, LABEL_WIDTH, ROW_HEIGHT, TOP = 400, 205, 18, 62
 PIXELS_FOR_DOUBLE = 26
 EVEN = LABEL_WIDTH + 2 * PIXELS_FOR_DOUBLE  # where the ratio is 1
 

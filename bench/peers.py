@@ -1,13 +1,12 @@
 """Compares FluxKV with Valkey, Redis and Kvrocks, which sync each write, too. Needs micromamba.
 
 Prints FluxKV's throughput divided by the peer's, as the median of interleaved rounds, and the processor time of all
-servers, and of the driver, for an operation.
+servers, and of the driver, for an operation. With perf(1) it also counts their syncs.
 """
 import argparse
 import collections
 import contextlib
 import dataclasses
-import hashlib
 import importlib
 import itertools
 import pathlib
@@ -20,6 +19,7 @@ from typing import Any
 
 import peer_plot
 import peer_systems
+from peer_loads import FILLS, LOADS, SCRIPTS
 
 # These modules have no type annotations.
 bench = importlib.import_module("bench")
@@ -27,41 +27,12 @@ redis = importlib.import_module("redis")
 systems = importlib.import_module("systems")
 
 CONNECTIONS = 50
-KEYS, FEW_KEYS, MANY_KEYS = 100_000, 10_000, 800_000
+KEYS, MANY_KEYS = 100_000, 800_000
 CACHE_MIB, SMALL_CACHE_MIB = 256, 32  # MANY_KEYS have 3.5 times the small one
 MILLION = 1_000_000
 AGEING_SECONDS = 3
 RETURN_SECONDS = 20  # until an allocator has given its free pages back
-LIMITER = """
-local count = redis.call('incr', KEYS[1])
-if count == 1 then redis.call('expire', KEYS[1], ARGV[1]) end
-return count
-"""
-LONG_LIMITER = LIMITER + "-- a script that comes with its library\n" * 400
-
-
-def command(text: str, *flags: str) -> list[str]:
-    return ["--command", text, *flags]
-
-
-def script(text: str) -> list[str]:
-    return command(f"EVALSHA {hashlib.sha1(text.encode()).hexdigest()} 1 l:{{key}} 600", "--key-space", str(FEW_KEYS))
-
-
-HASHES = ("--key-space", str(FEW_KEYS), "--value-size", "16")
-LOADS = {
-    "GET": command("GET {key}"),
-    "SET": command("SET {key} {value}"),
-    "INCR": command("INCR c:{key}"),
-    # Kvrocks writes nothing if the value stays the same.
-    "HSET": command("HSET h:{key} f{digit} " + "{digit}" * 4 + "{value}", *HASHES[:-1], "12"),
-    "HGET": command("HGET h:{key} f{digit}", *HASHES),
-    "MSET": command("MSET" + " {key} {value}" * 10),
-    "MGET": command("MGET" + " {key}" * 10),
-    "script": script(LIMITER),
-    "script of 16 KB": script(LONG_LIMITER),
-}
-GET_AND_SET = ("GET", "SET")
+GET_AND_SET = ("GET", "SET", "GET then SET")
 OF_STRINGS = (*GET_AND_SET, "MSET", "MGET")
 
 
@@ -74,9 +45,10 @@ class Contender:
     time_factor: int = 1  # a longer measurement includes the compactions that its writes cause
 
 
-def flux(nodes: int, groups: int = 1, cache_mib: int | None = None) -> Callable[[], Any]:
+def flux(nodes: int, groups: int = 1, cache_mib: int | None = None, level: str = "atomic") -> Callable[[], Any]:
     """With a cache, the engine is RocksDB."""
-    flags = ["--groups", str(groups), *(["--rocksdb-cache", f"{cache_mib}MiB"] if cache_mib else [])]
+    flags = ["--groups", str(groups), "--cross-group", level,
+             *(["--rocksdb-cache", f"{cache_mib}MiB"] if cache_mib else [])]
     return lambda: systems.Flux(nodes, flags, "rocksdb" if cache_mib else "memory")
 
 
@@ -88,6 +60,7 @@ CONTENDERS = {
     "valkey-3": Contender(lambda: peer_systems.in_memory("valkey", replicas=2)),
     "fluxkv-3-follower": Contender(flux(3), GET_AND_SET, through_follower=True),
     "fluxkv-3-groups": Contender(flux(3, groups=4), GET_AND_SET),
+    "fluxkv-3-ordered": Contender(flux(3, groups=4, level="ordered"), GET_AND_SET),
     "fluxkv-rocksdb": Contender(flux(1, cache_mib=CACHE_MIB)),
     "kvrocks": Contender(lambda: peer_systems.kvrocks(CACHE_MIB)),
     "fluxkv-rocksdb-small": Contender(flux(1, cache_mib=SMALL_CACHE_MIB),
@@ -95,7 +68,8 @@ CONTENDERS = {
     "kvrocks-small": Contender(lambda: peer_systems.kvrocks(SMALL_CACHE_MIB), OF_STRINGS, MANY_KEYS, time_factor=4),
 }
 PEERS = {"fluxkv-1": ["valkey", "redis"], "fluxkv-3": ["valkey-3"], "fluxkv-3-follower": ["fluxkv-3"],
-         "fluxkv-3-groups": ["fluxkv-3"], "fluxkv-rocksdb": ["kvrocks"], "fluxkv-rocksdb-small": ["kvrocks-small"]}
+         "fluxkv-3-groups": ["fluxkv-3"], "fluxkv-3-ordered": ["fluxkv-3-groups"],
+         "fluxkv-rocksdb": ["kvrocks"], "fluxkv-rocksdb-small": ["kvrocks-small"]}
 PLOTTED = {("fluxkv-1", "valkey"): "one node / Valkey",
            ("fluxkv-3", "valkey-3"): "three nodes / Valkey with two replicas",
            ("fluxkv-rocksdb", "kvrocks"): "RocksDB / Kvrocks"}
@@ -112,8 +86,9 @@ def fill(system: Any, contender: Contender) -> None:
     system.drive([*LOADS["SET"], *keys, *shape[1:], "--seconds", str(AGEING_SECONDS), "--warmup", "0"])
     if "HGET" not in contender.loads:
         return
-    system.drive([*shape, *command("HSET h:{key}" + "".join(f" f{i} {{value}}" for i in range(10)), *HASHES)])
-    for text in (LIMITER, LONG_LIMITER):
+    for flags in FILLS:
+        system.drive([*shape, *flags])
+    for text in SCRIPTS:
         redis.Redis(port=system.port).script_load(text)
 
 
@@ -148,11 +123,15 @@ def compare(ours: str, theirs: list[str], options: argparse.Namespace) -> Result
     with contextlib.ExitStack() as running:
         servers = {name: start(name, options, running) for name in (ours, *theirs)}
         for load, pipeline in itertools.product(contender.loads, options.pipelines):
-            keys = [] if "--key-space" in LOADS[load] else ["--key-space", str(contender.keys)]
-            flags = [*LOADS[load], *keys, "--connections", str(CONNECTIONS), "--pipeline", str(pipeline),
-                     "--seconds", str(seconds), "--warmup", str(seconds / 4)]
+            flags = list(LOADS[load])
+            for flag, value in (("--key-space", contender.keys), ("--connections", CONNECTIONS),
+                                ("--pipeline", pipeline)):
+                flags += [] if flag in flags else [flag, str(value)]
+            timed = [*flags, "--seconds", str(seconds), "--warmup", str(seconds / 4)]
             for name, system in list(servers.items()) * (options.rounds if load in options.loads else 0):
-                taken = bench.measure(system, f"{name} {load}", flags, options.alone)
+                taken = bench.measure(system, f"{name} {load}", timed, options.alone)
+                if not results[name, load, pipeline]:
+                    taken |= bench.count_calls(system, flags)
                 results[name, load, pipeline].append(taken)
                 print(f"  {name} {load} x{pipeline}: {taken['ops']:.0f} ops/s", file=sys.stderr, flush=True)
                 settle(system)
@@ -166,7 +145,7 @@ def report(ours: str, theirs: str, options: argparse.Namespace, results: Results
     """Returns the ratio of each load with the last pipeline."""
     ratios = {}
     print(f"\n{f'{ours} against {theirs}':48}{'ratio':>7}{'ops/s':>10}{'theirs':>10}{'CPU us':>8}{'theirs':>8}"
-          f"{'driver':>8}{'steal':>7}")
+          f"{'per CPU':>8}{'syncs':>8}{'theirs':>8}{'driver':>8}{'steal':>7}")
     for load in loads:
         for pipeline in options.pipelines:
             own, other = results[ours, load, pipeline], results[theirs, load, pipeline]
@@ -175,10 +154,12 @@ def report(ours: str, theirs: str, options: argparse.Namespace, results: Results
             ratio = ratios[load] = statistics.median(a["ops"] / b["ops"] for a, b in zip(own, other))
             rates, times = ([statistics.median(each[figure] for each in side) for side in (own, other)]
                             for figure in ("ops", "cpu_us"))
+            per_cpu = statistics.median(b["cpu_us"] / a["cpu_us"] for a, b in zip(own, other))
+            syncs = "".join(f"{side[0]['syncs']:8.4f}" if "syncs" in side[0] else f"{'-':>8}" for side in (own, other))
             driver = statistics.median(each["client_us"] for each in own)
             steal = statistics.median(each["steal"] for each in own + other)
             print(f"{f'{load}, {pipeline} at a time':48}{ratio:7.2f}{rates[0]:10.0f}{rates[1]:10.0f}"
-                  f"{times[0]:8.1f}{times[1]:8.1f}{driver:8.1f}{steal:7.0%}", flush=True)
+                  f"{times[0]:8.1f}{times[1]:8.1f}{per_cpu:8.2f}{syncs}{driver:8.1f}{steal:7.0%}", flush=True)
     return ratios
 
 
