@@ -26,7 +26,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   mutate --seed S             change random lines of the product, and say which test notices each; mutate --help
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
-                              indexes, replicas, console, peers, types, eviction, import, steady
+                              indexes, replicas, console, peers, types, eviction, import, steady, nodes
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
   fmt [--check]               format the sources, or list those that are not formatted
@@ -34,7 +34,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   lint                        linters and type checker over all files that scripts/lint-exempt.txt does not list
   house                       check folders, dependencies and names, and that the tests named in the documents exist
   reference [--check]         write the generated pages, man pages and shell completion, or list those that are stale
-  package                     make the Debian packages and the tarball, in build/package
+  package [--quick]           make the Debian packages and the tarball, in build/package; --quick: without a profile
   install                     install all Debian packages that these commands need
 
 Warnings are errors, except in a build/release that ./run, programs or package has set up. FLUX_WERROR=ON or OFF in the
@@ -123,9 +123,12 @@ case "$command" in
     [ -n "${FLUX_BIN:-}" ] || build release fluxkv fluxctl
     PYTHONPATH=scripts exec /usr/bin/python3 -m reference "$@" ;;
   package)
+    [[ $* = "" || $* = --quick ]] || { usage >&2; exit 2; }
     scripts/install-packages @build @package
     programs
-    exec scripts/package build/release build/package ;;
+    [ $# -eq 0 ] || exec scripts/package build/release build/package
+    scripts/optimize
+    exec scripts/package build/release build/package build/optimized/bin/fluxkv ;;
   upgrade)
     cd "$OLDPWD"  # --bin may be a relative path
     PYTHONPATH="$root/tests" exec /usr/bin/python3 -m upgrade.main "$@" ;;
@@ -147,6 +150,7 @@ case "$command" in
     build release fluxkv fluxctl grpc_load http_echo slow_sync rocks_scan read_history
     case "${1:-}" in
       types) shift; exec /usr/bin/python3 bench/data_types.py "$@" ;;
+      nodes) shift; exec /usr/bin/python3 bench/many_nodes.py "$@" ;;
       import) shift; exec /usr/bin/python3 bench/imports.py "$@" ;;
       bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|transactions|indexes|backup|replicas|console|peers|eviction|steady) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;
