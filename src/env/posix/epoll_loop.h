@@ -50,7 +50,7 @@ class EpollLoop final : public Loop {
   void set_turn_end(Task hook) override { turn_end_ = std::move(hook); }
   Activity set_activity(const Activity& next) override { return turns_.set_activity(next); }
   RunningTurn running_turn() const override { return turns_.running(); }
-  // Of the loop's thread, so far. Thread-safe.
+  // The CPU time that the loop's thread has used so far. Thread-safe.
   Micros processor_time() const { return turns_.thread_time(); }
   // Thread-safe.
   LongTurn longest_turn(Micros within) const { return turns_.longest(within); }

@@ -43,7 +43,7 @@ bool is_one_request(const Command& command, Arguments arguments, const Touch& to
   if (touch.effect == Effect::kWrite) return touch.key != 0;
   if (command.is_further_form != nullptr && std::ssize(arguments) != command.arity) return false;
   if (touch.key != 0) return true;
-  // Of the other reads, those of src/types have one answer for several keys. OBJECT may need the leader's evictor.
+  // The other reads of src/types have one answer for several keys. OBJECT may need the leader's evictor.
   if (command.row != nullptr || command.first_key != 1) return false;
   return command.last_key == 1 || (touch.effect == Effect::kReadValue && arguments.size() <= kQueuedReadKeysMax);
 }
