@@ -357,6 +357,7 @@ void NodeProcess::add_doors(std::vector<prometheus::MetricFamily>& families) con
 
 void NodeProcess::run_threads() {
   for (size_t i = 0; i < loops_.size(); ++i) {
+    loops_[i]->gather_wake_ups();
     threads_.emplace_back([loop = loops_[i].get()] { loop->run(); });
     pthread_setname_np(threads_.back().native_handle(), fmt::format("flux-worker-{}", i).c_str());
   }

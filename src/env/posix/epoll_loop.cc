@@ -11,6 +11,7 @@
 #include <system_error>
 
 #include "base/check.h"
+#include "env/posix/inbox.h"
 
 namespace flux::env {
 namespace {
@@ -18,6 +19,9 @@ namespace {
 constexpr Micros kForever{-1};
 constexpr size_t kEventsPerTurnMax = 512;
 constexpr uint64_t kWakeUp = UINT64_MAX;
+
+// The loop that runs on this thread, if it gathers wake-ups.
+thread_local EpollLoop* gathering_loop = nullptr;
 
 int checked(int result, const char* call) {
   if (result < 0) throw std::system_error(errno, std::generic_category(), call);
@@ -39,11 +43,11 @@ int wait_for_events(int epoll, std::array<epoll_event, kEventsPerTurnMax>& event
 
 EpollLoop::EpollLoop()
     : epoll_(checked(::epoll_create1(EPOLL_CLOEXEC), "epoll_create1")),
-      wake_up_(checked(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK), "eventfd")),
-      scratch_(new char[kScratchBytes]) {
+      scratch_(new char[kScratchBytes]),
+      inbox_(std::make_shared<Inbox>(checked(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK), "eventfd"))) {
   // With EPOLLET, each write is an event, and nobody has to read the counter.
   epoll_event event{.events = EPOLLIN | EPOLLET, .data = {.u64 = kWakeUp}};
-  checked(::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, wake_up_.get(), &event), "epoll_ctl");
+  checked(::epoll_ctl(epoll_.get(), EPOLL_CTL_ADD, inbox_->descriptor(), &event), "epoll_ctl");
 }
 
 MonoTime EpollLoop::now() const {
@@ -64,13 +68,15 @@ WallMillis EpollLoop::wall_now() const {
 }
 
 void EpollLoop::post(Task task) {
-  bool wake = false;
-  {
-    const std::lock_guard lock(mutex_);
-    posted_.push_back(std::move(task));
-    wake = std::exchange(asleep_, false);
-  }
-  if (wake) ::eventfd_write(wake_up_.get(), 1);
+  if (!inbox_->push(std::move(task))) return;
+  if (gathering_loop == nullptr) return inbox_->wake();
+  std::vector<std::shared_ptr<Inbox>>& to_wake = gathering_loop->to_wake_;
+  if (std::ranges::find(to_wake, inbox_) == to_wake.end()) to_wake.push_back(inbox_);
+}
+
+void EpollLoop::wake_others() {
+  for (const std::shared_ptr<Inbox>& inbox : to_wake_) inbox->wake();
+  to_wake_.clear();
 }
 
 TimerId EpollLoop::call_at(MonoTime when, Task task) { return timers_.add(when, std::move(task)); }
@@ -83,12 +89,7 @@ void EpollLoop::stop() {
 }
 
 void EpollLoop::drop_tasks() {
-  std::vector<Task> tasks;
-  {
-    const std::lock_guard lock(mutex_);
-    tasks.swap(posted_);
-  }
-  tasks.clear();
+  inbox_->take_all();
   const Timers timers = std::exchange(timers_, {});
 }
 
@@ -109,27 +110,28 @@ Status EpollLoop::watch(int fd, uint32_t before, uint32_t events, Watcher& watch
 
 void EpollLoop::run() {
   turns_.take_thread();
+  EpollLoop* const outer = std::exchange(gathering_loop, gathers_wake_ups_ ? this : nullptr);
   while (!stopping_) {
     wait();
     turns_.set_activity({"running tasks and timers"});
     run_posted();
     run_due_timers();
+    wake_others();
     turns_.set_activity({"replicating and answering requests"});
     if (turn_end_) turn_end_();
+    wake_others();
     turns_.set_activity({"writing to connections"});
     flush_streams();
+    wake_others();
     turns_.end_turn();
   }
+  gathering_loop = outer;
   stopping_ = false;
 }
 
 // Returns how long the loop may wait for events.
 Micros EpollLoop::time_to_wait() {
-  {
-    const std::lock_guard lock(mutex_);
-    if (!posted_.empty()) return Micros(0);
-    asleep_ = true;
-  }
+  if (!inbox_->fall_asleep()) return Micros(0);
   const MonoTime earliest = timers_.earliest();
   return earliest == MonoTime::infinite() ? kForever : std::max(Micros(0), earliest - precise_now());
 }
@@ -138,10 +140,7 @@ void EpollLoop::wait() {
   std::array<epoll_event, kEventsPerTurnMax> events;
   const int count = wait_for_events(epoll_.get(), events, time_to_wait());
   FLUX_CHECK(count >= 0 || errno == EINTR, "epoll_wait failed: {}", std::strerror(errno));
-  {
-    const std::lock_guard lock(mutex_);
-    asleep_ = false;
-  }
+  inbox_->note_awake();
   now_.reset();
   wall_now_.reset();
   turns_.begin_turn({"taking the input of connections"});
@@ -156,12 +155,7 @@ void EpollLoop::wait() {
 }
 
 void EpollLoop::run_posted() {
-  std::vector<Task> tasks;
-  {
-    const std::lock_guard lock(mutex_);
-    tasks.swap(posted_);
-  }
-  for (Task& task : tasks) task();
+  for (Task& task : inbox_->take_all()) task();
 }
 
 void EpollLoop::run_due_timers() {

@@ -15,6 +15,8 @@
 
 namespace flux::env {
 
+class Inbox;
+
 class EpollLoop final : public Loop {
  public:
   static constexpr size_t kScratchBytes = 64_KiB;
@@ -57,6 +59,9 @@ class EpollLoop final : public Loop {
 
   // Runs turns on the calling thread until stop(). May be called again after that.
   void run();
+  // From now on, a loop to which this one posts is woken only after the present phase of the turn, and finds its tasks
+  // together. REQUIRES: no task of this loop waits for another loop.
+  void gather_wake_ups() { gathers_wake_ups_ = true; }
   // Ends run() after the current turn. Thread-safe.
   void stop();
 
@@ -84,10 +89,10 @@ class EpollLoop final : public Loop {
   void run_posted();
   void run_due_timers();
   void flush_streams();
+  void wake_others();
 
   // Tasks that never ran may own streams, which end their watches when they are destroyed. So these come first.
   const Fd epoll_;
-  const Fd wake_up_;              // an eventfd(2)
   std::vector<Watched> watched_;  // by descriptor
 
   mutable std::optional<MonoTime> now_;         // read from the clock at most once a turn
@@ -100,9 +105,9 @@ class EpollLoop final : public Loop {
   std::atomic<size_t> streams_ = 0;
   std::atomic<bool> stopping_ = false;
 
-  std::mutex mutex_;
-  std::vector<Task> posted_;  // guarded by mutex_
-  bool asleep_ = false;       // guarded by mutex_: the loop waits for events, or is about to
+  const std::shared_ptr<Inbox> inbox_;
+  bool gathers_wake_ups_ = false;
+  std::vector<std::shared_ptr<Inbox>> to_wake_;
 };
 
 }  // namespace flux::env

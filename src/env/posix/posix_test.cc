@@ -7,7 +7,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <array>
 #include <filesystem>
+#include <functional>
 #include <future>
 #include <optional>
 #include <thread>
@@ -94,6 +96,31 @@ TEST(EpollLoop, a_task_posted_during_a_turn_runs_in_the_next) {
   });
   loop.run();
   EXPECT_EQ(story, "a|b|");
+}
+
+// Both loops sleep between the bursts, so a lost wake-up ends the exchange.
+TEST(EpollLoop, loops_that_gather_wake_ups_lose_no_task_and_keep_their_order) {
+  constexpr int kTasks = 30'000, kBurst = 3;
+  std::array<EpollLoop, 2> loops;
+  int done = 0;
+  std::function<void(size_t, int)> send_burst = [&](size_t to, int first) {
+    if (first == kTasks) return loops[0].stop(), loops[1].stop();
+    for (int number = first; number < first + kBurst; ++number) {
+      loops[to].post([&, to, number] {
+        EXPECT_EQ(done++, number);
+        if (done % kBurst == 0) send_burst(1 - to, done);
+      });
+    }
+  };
+  for (EpollLoop& loop : loops) {
+    loop.gather_wake_ups();
+    loop.call_after(Millis(40'000), [&loop] { loop.stop(); });
+  }
+  send_burst(0, 0);
+  std::thread other([&] { loops[1].run(); });
+  loops[0].run();
+  other.join();
+  EXPECT_EQ(done, kTasks);
 }
 
 TEST(EpollLoop, timers_run_in_order_and_can_be_cancelled) {

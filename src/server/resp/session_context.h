@@ -137,6 +137,7 @@ struct SessionContext {
   RelayedChannels::Open relayed = {};        // in a gateway
   Sentinel* sentinel = nullptr;              // of all loops
   FunctionCache functions = {};
+  FoundScripts found_scripts = {};
   OneServer* one_server = nullptr;  // of all loops; null in a gateway
   // Is called when a session has begun, and when it has got another user.
   std::function<void(Session&)> on_user = [](Session&) {};

@@ -163,7 +163,7 @@ ScriptPtr resolve_script(Session& session, const Command& command, Arguments arg
   SessionContext& context = session.context();
   if (command.script == ScriptBy::kDigest) {
     if (arguments[1].size() != kShaDigits) return nullptr;
-    ScriptPtr as_typed = context.scripts->find(arguments[1]);
+    ScriptPtr as_typed = context.found_scripts.find(*context.scripts, arguments[1]);
     return as_typed != nullptr ? std::move(as_typed) : context.scripts->find(lower(arguments[1]));
   }
   const bool loads = command.loads_script;
@@ -171,7 +171,7 @@ ScriptPtr resolve_script(Session& session, const Command& command, Arguments arg
   const std::string_view text = arguments[loads ? 2 : 1];
   if (text.size() > kScriptBytesMax) return nullptr;
   const std::string sha = lua::sha1_hex(text);
-  if (ScriptPtr known = context.scripts->find(sha)) return known;
+  if (ScriptPtr known = context.found_scripts.find(*context.scripts, sha)) return known;
   const ScriptPtr script = context.scripts->remember(sha, text);
   if (loads) return script;
   context.admin.cluster_version() >= kVersion3

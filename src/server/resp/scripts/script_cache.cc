@@ -79,6 +79,17 @@ ScriptPtr ScriptCache::find(std::string_view sha) const {
   return found != by_sha_.end() ? found->second : nullptr;
 }
 
+ScriptPtr FoundScripts::find(const ScriptCache& cache, std::string_view sha) {
+  constexpr size_t kFoundMax = 1'024;
+  const uint64_t removals = cache.removals();
+  if (std::exchange(removals_, removals) != removals || by_sha_.size() == kFoundMax) by_sha_.clear();
+  const auto known = by_sha_.find(absl::string_view(sha.data(), sha.size()));
+  if (known != by_sha_.end()) return known->second.lock();
+  ScriptPtr script = cache.find(sha);
+  if (script != nullptr) by_sha_.emplace(std::string(sha), script);
+  return script;
+}
+
 ScriptPtr ScriptCache::remember(std::string_view sha, std::string_view text) {
   const ScriptPtr script = std::make_shared<ScriptText>(sha, text);
   const std::lock_guard lock(mutex_);
@@ -87,6 +98,7 @@ ScriptPtr ScriptCache::remember(std::string_view sha, std::string_view text) {
   for (bytes_ += cost_of(*script); bytes_ > capacity(); by_age_.pop_front()) {
     bytes_ -= cost_of(*by_age_.front());
     by_sha_.erase(by_age_.front()->sha);
+    ++removals_;
   }
   return script;
 }
@@ -98,6 +110,7 @@ size_t ScriptCache::size() const {
 
 void ScriptCache::forget_all() {
   const std::lock_guard lock(mutex_);
+  ++removals_;
   by_sha_.clear();
   by_age_.clear();
   bytes_ = 0;

@@ -57,6 +57,8 @@ class ScriptCache {
   // The oldest scripts leave the memory if there are too many.
   ScriptPtr remember(std::string_view sha, std::string_view text);
   void forget_all();
+  // Grows whenever scripts leave the memory.
+  uint64_t removals() const { return removals_; }
   // The number of scripts in memory.
   size_t size() const;
 
@@ -81,7 +83,18 @@ class ScriptCache {
   size_t bytes_ = 0;                                         // guarded by mutex_
   std::atomic<size_t> storing_bytes_ = 0;                    // of calls of store() that are under way
   std::atomic<uint64_t> flushes_ = 0;                        // that have begun
+  std::atomic<uint64_t> removals_ = 0;
   EvaluatedScripts evaluated_;
+};
+
+// The scripts that one loop has found in a ScriptCache. It finds them again without the lock that all loops share.
+class FoundScripts {
+ public:
+  ScriptPtr find(const ScriptCache& cache, std::string_view sha);
+
+ private:
+  absl::flat_hash_map<std::string, std::weak_ptr<const ScriptText>> by_sha_;
+  uint64_t removals_ = 0;
 };
 
 // The effects of SCRIPT LOAD and SCRIPT FLUSH at a node. Call them on the loop of `context`.

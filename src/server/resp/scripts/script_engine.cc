@@ -243,7 +243,7 @@ class LuaEngine final : public api::ScriptEngine {
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
     const Result<AskedScript> request = read_script(script);
     if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
-    const std::shared_ptr<const access::UserTable> users = access_ != nullptr ? access_->table() : nullptr;
+    const access::UserTable* const users = newest_users();
     // A node that has just joined lets in nobody. The script would take that for the answers of its commands.
     if (users != nullptr && users->revision() == 0 && !users->find(api::kDefaultUser)->rules().on) {
       return {ErrorCode::kUnavailable, "the leader has just joined the cluster, and does not know its users yet"};
@@ -292,7 +292,17 @@ class LuaEngine final : public api::ScriptEngine {
  private:
   static constexpr size_t kVerdictsMax = 4'096;
 
+  // Access::table() takes a lock that all workers share.
+  const access::UserTable* newest_users() {
+    if (access_ == nullptr) return nullptr;
+    const uint64_t version = access_->version();
+    if (std::exchange(users_version_, version) != version || users_ == nullptr) users_ = access_->table();
+    return users_.get();
+  }
+
   access::Access* const access_;
+  std::shared_ptr<const access::UserTable> users_;
+  uint64_t users_version_ = 0;
   const CountReceivers count_receivers_;
   lua::Interpreter interpreter_;
   absl::flat_hash_map<std::string, bool> uses_other_keys_;  // by the SHA-1 of the script
