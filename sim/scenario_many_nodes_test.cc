@@ -138,9 +138,11 @@ class ManyNodes : public Nodes {
 
 TEST(ScenarioManyNodes, idle_work_does_not_grow_and_a_zone_may_fail) {
   const size_t groups_per_node = size_from("FLUX_GROUPS_PER_NODE", 2);
-  // In a smaller cluster, the groups of a node would have their other replicas on the same few nodes.
-  const uint64_t of_small = ManyNodes(12 * groups_per_node, groups_per_node).idle_messages();
-  ManyNodes large(size_from("FLUX_NODES", 72), groups_per_node);
+  const size_t nodes = size_from("FLUX_NODES", 72);
+  // Idle messages follow the number of nodes with which a node shares groups. That is lower in a still smaller cluster,
+  // and in one with zones of equal size.
+  const uint64_t of_small = ManyNodes(12 * groups_per_node + nodes % kZones, groups_per_node).idle_messages();
+  ManyNodes large(nodes, groups_per_node);
   large.count_to(1);
   EXPECT_LE(large.idle_messages(), of_small * 3 / 2);
   large.lose_zone_of_controller();

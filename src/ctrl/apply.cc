@@ -21,6 +21,16 @@ api::Topology& Transition::draft_topology() {
   return *topology_;
 }
 
+// Each new node and group reports. With a copy of the configuration each time, many of them would take quadratic time.
+void Transition::conclude_with(ConfigDelta change) {
+  change.num = next_num();
+  const bool may_change_more = draft_ || !topology().leader_regions.empty() ||
+                               std::ranges::any_of(state_.plans, [](const auto& each) { return each.second.active(); });
+  if (may_change_more) return apply_delta(draft(), change);
+  state_.history.push_change(change);
+  forget_stale_scrubs();
+}
+
 Status Transition::check_settled(GroupId group) const {
   const GroupProgress& progress = state_.progress_of(group);
   if (!progress.busy()) return {};

@@ -155,15 +155,10 @@ Status on(Transition& transition, const Leave& command) {
   return {};
 }
 
-// Each new group reports this. With a copy of the configuration each time, many new groups would take quadratic time.
 void Transition::mark_serving(GroupId id) {
-  const bool may_change_more = !topology().leader_regions.empty() ||
-                               std::ranges::any_of(state_.plans, [](const auto& each) { return each.second.active(); });
-  if (may_change_more) return void(draft().groups[id].state = GroupState::kServing);
-  ConfigDelta change{.num = next_num(), .groups = {*config().group(id)}};
+  ConfigDelta change{.groups = {*config().group(id)}};
   change.groups.front().state = GroupState::kServing;
-  state_.history.push_change(change);
-  forget_stale_scrubs();
+  conclude_with(std::move(change));
 }
 
 Status on(Transition& transition, const Settled& command) {

@@ -111,7 +111,7 @@ Status on(Transition& transition, const AddNode& command) {
     return refuse(ErrorCode::kTooLarge, "a cluster has at most {} nodes", nodes_max);
   }
   if (nodes.size() >= kNodesMax) return refuse(ErrorCode::kTooLarge, "too many nodes have been added and removed");
-  transition.draft().nodes[record.id] = {.record = record, .cores = command.cores};
+  transition.conclude_with({.nodes = {Node{.record = record, .cores = command.cores}}});
   transition.added = record.id;
   return {};
 }
@@ -127,10 +127,8 @@ Status on(Transition& transition, const AnnounceNode& command) {
     return refuse(ErrorCode::kInvalidArgument, "node {} is called '{}'", command.record.id, node->record.name);
   }
   if (node->announced && command.record == node->record && command.cores == node->cores) return {};
-  Node& changed = transition.draft().nodes[command.record.id];
-  changed.announced = true;
-  changed.record = command.record;
-  changed.cores = command.cores;
+  transition.conclude_with(
+      {.nodes = {Node{.record = command.record, .state = node->state, .cores = command.cores, .announced = true}}});
   transition.leave_lost_destinations();
   return {};
 }

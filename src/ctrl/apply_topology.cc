@@ -82,8 +82,9 @@ void Transition::follow_topology() {
 }
 
 Status on(Transition& transition, const AddNodeAs& command) {
+  api::Topology& topology = transition.draft_topology();  // first, so that the node joins the same draft
   FLUX_RETURN_IF_ERROR(on(transition, command.node));
-  transition.draft_topology().set_role(transition.added, command.role);
+  topology.set_role(transition.added, command.role);
   return {};
 }
 
@@ -110,9 +111,10 @@ Status on(Transition& transition, const AnnounceSite& command) {
     return refuse(ErrorCode::kNotFound, "there is no node {}", command.node);
   FLUX_RETURN_IF_ERROR(command.site.validate());
   if (transition.topology().site_of(command.node) == command.site) return {};
-  std::map<NodeId, api::Site>& sites = transition.draft_topology().sites;
+  std::map<NodeId, api::Site>& sites = transition.state().topology.sites;
   sites.erase(command.node);
   if (command.site != api::Site()) sites[command.node] = command.site;
+  transition.conclude_with({});  // clients fetch the topology with the next configuration
   return {};
 }
 

@@ -65,6 +65,9 @@ class Transition {
   // Notes that the group's shards change in the draft. REQUIRES: the group is settled, or is created in the draft.
   void changes(GroupId group);
 
+  // Changes nodes or groups, mostly without a copy of the configuration. Unless draft() was called before, the command
+  // cannot be refused afterwards, and nothing but the steps of active plans may change.
+  void conclude_with(ConfigDelta change);
   // Lets a new group serve. Nothing but the steps of active plans may change afterwards.
   void mark_serving(GroupId id);
 

@@ -141,7 +141,8 @@ Status NodeImpl::start_workers(ReplicaList replicas) {
                       : leaders_.forget_replica(replica.id());
     if (replica.id() != kControlGroup || !controller_) return;
     controller_->on_changed();
-    refresh_registry(*controller_->cluster_state());
+    const Index members = replica.core().membership_index();
+    if (std::exchange(registered_members_, members) != members) refresh_registry(*controller_->cluster_state());
   };
   const auto submit = [this](env::Loop& loop, const ctrl::Command& command, ReconcilerHost::Submitted done) {
     workers_.owner(kControlGroup).loop().post([this, &loop, command, done = std::move(done)]() mutable {

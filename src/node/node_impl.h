@@ -93,6 +93,7 @@ class NodeImpl final : public Node {
   // The workers and the parts that they share
   ClusterClock clock_;
   NodeRegistry registry_;
+  Index registered_members_;  // the entry of group 0's membership that the registry has followed
   Leaders leaders_{identity_.node};
   std::unique_ptr<UserRegistry> users_;
   std::unique_ptr<Admission> admission_;

@@ -9,6 +9,7 @@ namespace flux::node {
 void NodeRegistry::put(const api::NodeRecord& record) {
   const std::lock_guard lock(mutex_);
   api::NodeRecord& stored = records_[record.id];
+  if (stored == record) return;
   api::NodeRecord merged = record;
   const auto left = left_.find(record.id);
   if (left != left_.end() && left->second.contains(record.address(api::protocol::kPeer))) {

@@ -21,13 +21,18 @@ std::string log_key(uint64_t number) {
   return key;
 }
 
+bool is_routine_report(const ctrl::CommandBody& body) {
+  return std::holds_alternative<ctrl::Settled>(body) || std::holds_alternative<ctrl::AnnounceNode>(body) ||
+         std::holds_alternative<ctrl::AnnounceSite>(body);
+}
+
 }  // namespace
 
 Status ControlMachine::load(engine::Engine& engine) {
   state_ = {};
   state_bytes_ = log_bytes_ = 0;
   log_first_ = log_next_ = 1;
-  changed_ = true;
+  changed_ = is_urgent_ = true;
   FLUX_RETURN_IF_ERROR(load_state(engine));
   std::vector<std::string> commands;
   auto it = engine.iterate(Family::kMeta, kLogPrefix, {});
@@ -80,6 +85,7 @@ Result<ctrl::Outcome> ControlMachine::run(std::string_view command, ClusterVersi
   const bool is_old = rules == kVersion0;
   const Result<ctrl::Command> decoded =
       is_old ? ctrl::decode_version_0_command(command) : ctrl::decode_command(command);
+  is_urgent_ = is_urgent_ || (decoded.ok() && !is_routine_report(decoded->body));
   if (decoded.ok()) return is_old ? ctrl::apply_version_0(state_, *decoded) : ctrl::apply(state_, *decoded);
   const ctrl::Outcome refused{.status = decoded.status(), .config = state_.config().num};
   if (decoded.status().code() == ErrorCode::kTooLarge) return refused;

@@ -38,6 +38,8 @@ class ControlMachine final : public kv::SystemStateMachine {
   // Whether the state may have changed since take_changed() was called.
   bool changed() const override { return changed_; }
   bool take_changed() { return std::exchange(changed_, false); }
+  // Whether, since the last call, more has happened than that nodes have announced themselves and groups have settled.
+  bool take_urgency() { return std::exchange(is_urgent_, false); }
 
  private:
   Status load_state(engine::Engine& engine);
@@ -53,6 +55,7 @@ class ControlMachine final : public kv::SystemStateMachine {
   uint64_t log_first_ = 1;  // the numbers of the stored commands: [log_first_, log_next_)
   uint64_t log_next_ = 1;
   bool changed_ = true;
+  bool is_urgent_ = true;
   bool is_stored_by_version_0_ = false;
   bool refuses_records_of_version_0_ = false;
 };

@@ -4,6 +4,7 @@
 
 #include "api/request_codec.h"
 #include "base/log.h"
+#include "base/portion.h"
 #include "base/probe.h"
 #include "ctrl/placement.h"
 #include "ctrl/spread.h"
@@ -20,6 +21,7 @@ constexpr Micros kTick = Millis(100);
 constexpr Micros kPauseAfterRefusal = Millis(300);
 // Pause between two attempts to bring the leadership of group 0 to a preferred region.
 constexpr Micros kRegionPause = Millis(5'000);
+constexpr size_t kLargeConfig = 128;  // nodes and groups
 constexpr size_t kVotersFewest = 3;
 static_assert(ctrl::kPresentNodesMax <= raft::kMembersMax, "every node must fit into group 0");
 
@@ -78,6 +80,7 @@ void Controller::start(bool has_data) {
 
 void Controller::on_tick() {
   timer_ = loop_.call_after(kTick, [this] { on_tick(); });
+  publish();
   answer_seen();
   announce();
   note_who_is_heard();
@@ -100,19 +103,26 @@ void Controller::note_who_is_heard() {
   }
 }
 
+// Each cluster state costs time for all nodes and groups, and these report in bursts. So the followers of a large
+// cluster publish such reports at the next tick, as if the log had reached them later.
 void Controller::on_changed() {
-  if (machine_.take_changed()) {
-    const ClusterStatePtr before = cluster_state_;
-    cluster_state_ = make_cluster_state(machine_.state(), replica_.state_machine().applied().index, *cluster_state_);
-    published_(cluster_state_);
-    refused_until_ = MonoTime();
-    log_who_is_silent(*before, *cluster_state_);
-    if (cluster_state_->config->num != before->config->num || cluster_state_->balance != before->balance)
-      forget_loads();
-    answer_seen();
-  }
+  has_news_ = machine_.take_changed() || has_news_;
+  const bool is_large = state().config().nodes.size() + state().config().groups.size() > portion(kLargeConfig, 4);
+  if (!machine_.take_urgency() && has_news_ && is_large && !replica_.leads()) return;
+  publish();
   announce();
   lead();
+}
+
+void Controller::publish() {
+  if (!std::exchange(has_news_, false)) return;
+  const ClusterStatePtr before = cluster_state_;
+  cluster_state_ = make_cluster_state(machine_.state(), replica_.state_machine().applied().index, *cluster_state_);
+  published_(cluster_state_);
+  refused_until_ = MonoTime();
+  log_who_is_silent(*before, *cluster_state_);
+  if (cluster_state_->config->num != before->config->num || cluster_state_->balance != before->balance) forget_loads();
+  answer_seen();
 }
 
 void Controller::propose(const ctrl::Command& command, Placed done) {
@@ -145,8 +155,11 @@ void Controller::catch_up(api::AdminDone done) {
   auto shared = std::make_shared<api::AdminDone>(std::move(done));
   // The replica answers reads before it reports its new state, so `done` waits for the next turn.
   replica_.read({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
-                [&loop = loop_, shared](const api::ReadReply& reply) {
-                  loop.post([shared, status = reply.status] { (*shared)(status); });
+                [this, alive = lifetime_.watch(), &loop = loop_, shared](const api::ReadReply& reply) {
+                  loop.post([this, alive, shared, status = reply.status] {
+                    if (*alive) publish();
+                    (*shared)(status);
+                  });
                 });
 }
 

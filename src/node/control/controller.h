@@ -62,6 +62,7 @@ class Controller {
   // `at`: the command's index in the log of group 0.
   using Placed = absl::AnyInvocable<void(ctrl::Outcome, Index at)>;
   void propose(const ctrl::Command& command, Placed done);
+  void publish();
   void answer_seen();
   void on_tick();
   void announce();
@@ -103,6 +104,7 @@ class Controller {
   std::multimap<Index, Unseen> unseen_;  // answers of submit_and_see(), by the command's index
   bool submitting_ = false;              // a command of lead() is under way
   bool changing_ = false;                // a change of group 0's members is under way
+  bool has_news_ = false;                // the state has changed since it was published
   bool announcing_ = false;
   bool quiet_ = false;
   bool has_data_ = false;

@@ -8,7 +8,8 @@ namespace flux::node {
 
 bool Leaders::set_cluster_state(ClusterStatePtr cluster_state) {
   const std::unique_lock lock(mutex_);
-  const bool has_new_routes = cluster_state->routes != cluster_state_->routes;
+  const bool has_new_routes = cluster_state->routes != cluster_state_->routes &&
+                              cluster_state->config->keyspaces != cluster_state_->config->keyspaces;
   if (has_new_routes) earlier_routes_.push_back(cluster_state_->routes);
   cluster_state_ = std::move(cluster_state);
   return has_new_routes;
