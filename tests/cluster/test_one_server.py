@@ -67,19 +67,27 @@ def all_doors(flags=()):
         yield cluster, servers
 
 
+def stall_a_publisher(cluster, channel):
+    stalled = cluster.follower()
+    publisher, subscriber = Wire(stalled), Wire(cluster.leader())
+    for _ in range(8):  # long enough to learn who listens
+        publisher("PUBLISH", "other", "text")
+        time.sleep(0.1)
+    stalled.pause()
+    assert [subscriber("SUBSCRIBE", name)[1] for name in (f"not {channel}", channel)] == [f"not {channel}", channel]
+    publisher.send("PUBLISH", channel, "text")
+    stalled.resume()
+    assert subscriber.read() == ["message", channel, "text"]
+
+
 def test_a_publisher_that_missed_a_subscription_does_not_skip_it():
     with Cluster() as cluster:
         wait_until_linked(cluster.nodes)
-        stalled = cluster.follower()
-        publisher, subscriber = Wire(stalled), Wire(cluster.leader())
-        for _ in range(8):  # long enough to get leases
-            publisher("PUBLISH", "other", "text")
-            time.sleep(0.1)
-        stalled.pause()
-        assert [subscriber("SUBSCRIBE", name)[1] for name in ("first", "second")] == ["first", "second"]
-        publisher.send("PUBLISH", "second", "text")
-        stalled.resume()
-        assert subscriber.read() == ["message", "second", "text"]
+        stall_a_publisher(cluster, "few")
+        # A cluster of this size has no leases. The added nodes need not run.
+        for number, port in enumerate(free_ports(15)):
+            cluster.ctl("node", "add", f"absent{number}=127.0.0.1:{port}", "--role", "reader")
+        stall_a_publisher(cluster, "many")
 
 
 def test_subscribers_are_counted_at_every_door():

@@ -37,7 +37,11 @@ bool is_valid_audience(const Audience& audience) {
 }  // namespace
 
 AudienceExchange::AudienceExchange(env::Loop& loop, OtherDoors& doors, PubSub& pubsub, KeyEvents& key_events)
-    : loop_(loop), doors_(doors), pubsub_(pubsub), key_events_(key_events) {
+    : loop_(loop),
+      doors_(doors),
+      pubsub_(pubsub),
+      key_events_(key_events),
+      stalls_(loop, kAudienceLease, 2 * kNewsTick) {
   pubsub_.set_on_changed([this] { loop_.post([this] { spread(); }); });
   // In a large cluster, a node that has started would wait long for the next news.
   loop_.post([this] {
@@ -177,12 +181,14 @@ void AudienceExchange::forget(NodeId node, Teller& teller) {
 std::optional<Interests::Nodes> AudienceExchange::receivers_of(const Message& message, MonoTime now) {
   if (ask_at_.load(std::memory_order_relaxed) <= now && ask_at_.exchange(now + kAudienceLease / 2) <= now)
     loop_.post([this] { ask(); });
+  if (!stalls_.is_steady(now)) return std::nullopt;
   return interests_.receivers_of(message.channel, message.is_sharded, now);
 }
 
 void AudienceExchange::list_unknown() {
-  if (tellers_.empty()) return interests_.set_unknown(std::nullopt);
+  if (tellers_.empty()) return interests_.set_unknown(std::nullopt), stalls_.set_on(false);
   const std::vector<NodeId> nodes = doors_.nodes();
+  stalls_.set_on(!uses_leases(nodes.size()));
   std::vector<Interests::Unknown> unknown;
   for (const NodeId node : nodes) {
     const auto teller = tellers_.find(node);

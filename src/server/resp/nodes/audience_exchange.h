@@ -12,6 +12,7 @@
 #include "env/scoped_timer.h"
 #include "server/resp/nodes/interests.h"
 #include "server/resp/nodes/other_doors.h"
+#include "server/resp/nodes/stall_watch.h"
 #include "server/resp/pubsub/key_events.h"
 
 namespace flux::server::resp {
@@ -104,6 +105,7 @@ class AudienceExchange {
   std::map<NodeId, Listener> listeners_;
   std::map<NodeId, Teller> tellers_;
   Interests interests_;
+  StallWatch stalls_;                          // in the place of leases
   std::atomic<MonoTime> ask_at_ = MonoTime();  // if a message is published then
   std::map<NodeId, MonoTime> leases_granted_;  // when
   MonoTime started_;                           // the process before may have granted some until then
