@@ -67,6 +67,7 @@ class Interpreter::State {
   ~State() { lua_close(vm_); }
 
   Status check(std::string_view text, std::function<bool()> must_stop) {
+    sandbox_.run = {};
     Status status;
     const End end = metered(std::move(must_stop), [&] { status = push_script(sha1_hex(text), text); });
     return end != End::kTooLarge
@@ -91,12 +92,13 @@ class Interpreter::State {
   End run(const Invocation& invocation, Host& host, std::string& reply) {
     const size_t size_before = reply.size();
     sandbox_.run = {.host = &host, .seeded_random = host.random_seed()};
-    const End end = metered([&host] { return host.must_stop(); },
+    const End end = metered([this, &host] { return !is_in_grace(host) && host.must_stop(); },
                             [&] {
                               sandbox_.note_given(bytes_of(invocation.keys) + bytes_of(invocation.arguments));
                               push_result(invocation);
                               append_reply(vm_, invocation.protocol, reply);
                             });
+    grace_until_.reset();
     if (end != End::kReplied) reply.resize(size_before);
     return end;
   }
@@ -229,6 +231,15 @@ class Interpreter::State {
         fmt::format("Error compiling function: {}", to_text(vm_, -1).substr(0, kLoadErrorBytesMax)));
   }
 
+  // A compilation that is stopped leaves nothing in the cache, so a long text would be slow in each of its calls.
+  void begin_grace(std::string_view text) {
+    constexpr size_t kTextBytesMax = 256_KiB;
+    constexpr double kGraceSeconds = 0.02;
+    const Host* const host = sandbox_.run.host;
+    if (host != nullptr && text.size() <= kTextBytesMax) grace_until_ = host->seconds() + kGraceSeconds;
+  }
+  bool is_in_grace(const Host& host) const { return grace_until_ && host.seconds() < *grace_until_; }
+
   // Pushes the compiled script or library, and makes it the first of the cache.
   Status push_script(std::string_view sha, std::string_view text, bool is_library = false) {
     if (const auto found = by_sha_.find(sha); found != by_sha_.end()) {
@@ -236,11 +247,13 @@ class Interpreter::State {
       scripts_.splice(scripts_.begin(), scripts_, found->second);
     } else {
       if (sha1_hex(text) != sha) return invalid_argument("The text of the script does not have this SHA1 digest");
+      begin_grace(text);
       FLUX_RETURN_IF_ERROR(is_library ? compile_library(text) : compile_script(text));
       const int function = luaL_ref(vm_, LUA_REGISTRYINDEX);
       scripts_.push_front({std::string(sha), function, text.size(), is_library});
       by_sha_.emplace(scripts_.front().sha, scripts_.begin());
       text_bytes_ += text.size();
+      grace_until_.reset();
     }
     push_registered(scripts_.front().function);
     return {};
@@ -370,6 +383,7 @@ class Interpreter::State {
   std::list<Script> scripts_;  // the most recently used first
   std::unordered_map<std::string_view, std::list<Script>::iterator> by_sha_;
   size_t text_bytes_ = 0;
+  std::optional<double> grace_until_;  // while a text is compiled: see begin_grace()
   size_t used_after_collection_ = 0;
 };
 

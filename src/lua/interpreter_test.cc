@@ -239,6 +239,15 @@ TEST_F(LuaTest, a_function_cannot_change_the_globals) {
   }
 }
 
+TEST_F(LuaTest, a_host_with_little_time_still_gets_a_long_script_compiled) {
+  std::string text = "local function unused(t)\n";
+  for (int i = 0; i < 10'000; ++i) text += fmt::format("t.f{0} = {0}\n", i);
+  text += "end return 1";
+  host_.questions = 2;
+  EXPECT_EQ(host_.run(interpreter_, text), ":1\r\n");
+  EXPECT_EQ(host_.run(interpreter_, "while true do end"), "stopped");
+}
+
 TEST_F(LuaTest, a_compiled_library_is_no_script) {
   ASSERT_TRUE(interpreter_.load_library(kCounting, {}).ok());
   EXPECT_THAT(run(kCounting), HasSubstr("is no script"));
