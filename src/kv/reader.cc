@@ -13,6 +13,7 @@
 #include "base/portion.h"
 #include "kv/queries.h"
 #include "types/byte_string.h"
+#include "types/open_collections.h"
 
 namespace flux::kv {
 
@@ -283,6 +284,7 @@ void Reader::read_run(const api::GetRequest& run, api::KeyspaceRef keyspace, Wal
   const std::span<const api::Query> queries = run.run;
   outcome.status = get_all(outcome.lookups, api::kReadBytesMax);
   outcome.copies.reserve(queries.size());
+  types::OpenCollections open(state_.draft);
   size_t next = 0;
   for (size_t work = 0; next < queries.size() && work < kRunWorkMax && outcome.status.ok(); ++next) {
     if (queries[next].aspect == api::Aspect::kOperation) {

@@ -1,5 +1,8 @@
 // Goal: a run of writes or of reads has the effects and the answers of its parts.
+#include <fmt/core.h>
 #include <gtest/gtest.h>
+
+#include <deque>
 
 #include "api/command_scope.h"
 #include "api/elements.h"
@@ -8,11 +11,12 @@
 #include "kv/entry_codec.h"
 #include "kv/state_machine.h"
 #include "kv/testing/shard_group.h"
+#include "types/testing/words.h"
 
 namespace flux::kv {
 namespace {
 
-std::vector<api::WriteReply> apply_entry(StateMachine& machine, std::string_view requests) {
+std::vector<api::WriteReply> apply_entry(StateMachine& machine, std::string_view requests, NodeId reader = kNobody) {
   std::string bytes;
   begin_entry(bytes);
   bytes += requests;
@@ -21,7 +25,7 @@ std::vector<api::WriteReply> apply_entry(StateMachine& machine, std::string_view
   const Entry entry{
       .index = index, .term = Term(1), .type = EntryType::kCommand, .data = SharedBytes(std::move(bytes))};
   std::vector<api::WriteReply> replies;
-  EXPECT_TRUE(machine.apply(entry, &replies).ok());
+  EXPECT_TRUE(machine.apply(entry, &replies, reader).ok());
   EXPECT_TRUE(machine.write_changes().ok());
   return replies;
 }
@@ -123,6 +127,47 @@ TEST(MixedRun, leaves_the_same_state_and_results_as_single_requests) {
   }
 }
 
+// Some elements are so long that they have parts of their own.
+types::testing::Line random_call_on_collection(Rng& rng, bool grows, uint64_t keys) {
+  constexpr std::string_view kGrowing[] = {"rpush l{0} {1}", "lpush l{0} {1}", "sadd s{0} {1}", "zadd z{0} {2} {1}"};
+  constexpr std::string_view kOthers[] = {"lpop l{0} 5",     "rpop l{0}",          "lset l{0} {2} {1}",
+                                          "lindex l{0} {2}", "ltrim l{0} 2 -3",    "srem s{0} {1}",
+                                          "spop s{0} 5",     "sismember s{0} {1}", "zrem z{0} {1}",
+                                          "zpopmin z{0} 5",  "zrange z{0} {2} 99", "zadd z{0} gt {2} {1}",
+                                          "sadd l{0} {1}"};
+  const std::string_view form =
+      rng.chance(grows ? 0.9 : 0.1) ? kGrowing[rng.below(std::size(kGrowing))] : kOthers[rng.below(std::size(kOthers))];
+  const uint64_t key = rng.below(keys), number = rng.below(1'000), index = rng.below(100);
+  const std::string element = std::string(number % 50 == 0 ? 2 * number : 30, 'e') + std::to_string(number);
+  return types::testing::split_words(fmt::format(fmt::runtime(form), key, element, index));
+}
+
+TEST(MixedRun, collections_that_stay_open_get_the_same_bytes) {
+  Applier joined, single;
+  Rng rng(3);
+  for (int round = 0; round < 120; ++round) {
+    std::deque<types::testing::Line> lines;
+    std::deque<types::Parsed> calls;
+    std::deque<std::string> queries;
+    std::vector<api::Command> commands(300);
+    std::string requests;
+    for (api::Command& command : commands) {
+      lines.push_back(random_call_on_collection(rng, round % 20 < 10, round < 80 ? 1 : 8));
+      command = calls.emplace_back(types::testing::parse_line(lines.back())).operation();
+      if (!calls.back().writes()) {
+        const std::string& query = queries.emplace_back(types::query_of(calls.back().operation()));
+        command = api::Look{lines.back()[1], {api::Aspect::kOperation, query}};
+      }
+      if (rng.chance(0.002)) command = api::Delete{.key = lines.back()[1]};
+      ASSERT_TRUE(api::append_request(requests, {.commands = {&command, 1}}).ok());
+    }
+    const api::WriteReply whole = joined.apply(mixed_run_of(commands)).at(0);
+    const std::vector<api::WriteReply> parts = single.apply(requests);
+    for (size_t i = 0; i < parts.size(); ++i) ASSERT_EQ(whole.results.at(i), parts[i].results.at(0)) << lines[i][0];
+    ASSERT_EQ(*joined.engine->state_hash(), *single.engine->state_hash()) << round;
+  }
+}
+
 TEST(MixedRun, leaves_out_only_reads_that_are_not_firm) {
   Applier applier;
   const std::string large(api::kEntryWorkTarget, 'v');
@@ -132,6 +177,24 @@ TEST(MixedRun, leaves_out_only_reads_that_are_not_firm) {
   const api::WriteReply reply = applier.apply(mixed_run_of(commands, 2)).at(0);
   for (size_t i = 0; i < commands.size(); ++i)
     EXPECT_EQ(reply.results.at(i).code, i == 3 ? ErrorCode::kOverloaded : ErrorCode::kOk) << i;
+}
+
+TEST(MixedRun, a_follower_keeps_the_first_firm_reads_of_a_node_without_a_replica) {
+  Applier follower;
+  const std::string value(10_KiB, 'v');
+  follower.write(api::Put{.key = "k", .value = value});
+  const std::vector<api::Command> looks(5, api::Look{.key = "k"});
+  const auto answered = [&](bool sees_log, uint32_t firm, uint64_t runs) {
+    std::string requests, counts;
+    for (uint64_t number = 0; number < runs; ++number)
+      api::append_with_origin(requests, mixed_run_of(looks, firm), {NodeId(7), number, sees_log});
+    for (const api::WriteReply& reply : apply_entry(follower.machine, requests, NodeId(2)))
+      counts += std::to_string(std::ranges::count(reply.results, ErrorCode::kOk, &api::CommandResult::code));
+    return counts;
+  };
+  EXPECT_EQ(answered(true, 5, 1), "0");
+  EXPECT_EQ(answered(false, 2, 1), "2");
+  EXPECT_EQ(answered(false, 5, 5), "33300");
 }
 
 TEST(RunOfReads, answers_each_query_and_ends_after_much_work) {

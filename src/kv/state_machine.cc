@@ -8,6 +8,7 @@
 #include "base/overloaded.h"
 #include "kv/entry_codec.h"
 #include "kv/group_commands.h"
+#include "types/open_collections.h"
 #include "types/table.h"
 
 namespace flux::kv {
@@ -83,6 +84,7 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
   state_.entry.term = entry.term;
   state_.own_clock = std::max(state_.own_clock, wall_of(state_.entry.stamp));
   api::WriteReply unheard;
+  std::optional<types::OpenCollections> open;  // while runs follow each other
   while (!reader.done()) {
     size_t count = 0;
     // The window ends when the keys of another request like the last one would not be prefetched.
@@ -100,9 +102,10 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
       unheard.status = {};
       reply.position = {.group = state_.group, .index = entry.index, .version = state_.last_version};
       executor_.turn_to(i);
-      FLUX_RETURN_IF_ERROR(requests[i].is_run || requests[i].mixed_run
-                               ? apply_run(requests[i], reply)
-                               : executor_.run(requests[i], state_.last_version, reply));
+      const bool is_run = requests[i].is_run || requests[i].mixed_run;
+      if (is_run != open.has_value()) is_run ? void(open.emplace(state_.draft)) : open.reset();
+      FLUX_RETURN_IF_ERROR(is_run ? apply_run(requests[i], reply)
+                                  : executor_.run(requests[i], state_.last_version, reply));
       end_request();
     }
   }

@@ -1,6 +1,6 @@
 flux_library(types
   SOURCES answer.cc args.cc buckets.cc byte_string.cc call.cc geohash.cc hash.cc hyperloglog.cc keys.cc kinds.cc list.cc
-    page.cc pages.cc record.cc set.cc sorted_set.cc stream.cc stream_groups.cc stream_id.cc stream_producers.cc table.cc tree.cc
+    open_collections.cc page.cc pages.cc record.cc set.cc sorted_set.cc stream.cc stream_groups.cc stream_id.cc stream_producers.cc table.cc tree.cc
     trigonometry.cc value.cc xxh3.cc
     json.cc json_answers.cc json_document.cc json_find.cc json_key.cc json_number.cc json_path.cc json_regex.cc
     json_scanner.cc

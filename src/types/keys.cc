@@ -1,6 +1,7 @@
 #include "types/keys.h"
 #include "types/byte_string.h"
 #include "types/hash.h"
+#include "types/open_collections.h"
 
 #include <absl/container/flat_hash_map.h>
 #include <fmt/core.h>
@@ -60,7 +61,10 @@ Value& Keys::open(size_t place, api::ValueType type) {
   if (is_open && opened_[index_of(*slot.value)].type == type) return *slot.value;
   const std::optional<Record> record = is_open ? std::nullopt : look(slot);
   if (is_open || (record && slot.type != type)) return context_.fail(api::wrong_type()), create(place, type);
-  opened_.push_back({.value = Value::open(type, context_, slot.encoded, record ? &*record : nullptr),
+  OpenCollections* const kept = record && record->is_spread ? context_.store.open_collections() : nullptr;
+  std::unique_ptr<Value> value = kept != nullptr ? kept->take(context_, slot.encoded, *record) : nullptr;
+  if (value == nullptr) value = Value::open(type, context_, slot.encoded, record ? &*record : nullptr);
+  opened_.push_back({.value = std::move(value),
                      .slot = slot.first,
                      .type = type,
                      .is_stored = record.has_value(),
@@ -110,6 +114,12 @@ bool Keys::allows(uint64_t elements, uint64_t most) {
 bool Keys::commit(Version version) {
   bool has_changed = false;
   for (const Saved& saved : saved_) has_changed = commit(saved, version) || has_changed;
+  OpenCollections* const kept = context_.store.open_collections();
+  if (kept != nullptr && ok() && opened_.size() == 1 && opened_.front().is_stored) {
+    Opened& only = opened_.front();
+    const Slot& slot = slots_[only.slot];
+    kept->keep(slot.encoded, only.is_finished ? version : slot.version, only.type, std::move(only.value));
+  }
   return has_changed;
 }
 

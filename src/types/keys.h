@@ -90,7 +90,7 @@ class Keys {
   // See Store::cluster_version().
   ClusterVersion cluster_version() const { return context_.store.cluster_version(); }
 
-  // Stores what was saved. Returns whether a key has changed. REQUIRES: ok().
+  // Stores what was saved. Returns whether a key has changed. The values may be gone then. REQUIRES: ok().
   bool commit(Version version);
   // The version of the first key; 0 if it does not exist or was not read.
   Version first_version() const { return slots_.empty() ? Version() : slots_.front().version; }

@@ -51,7 +51,7 @@ Pages::Summary Pages::summary_of(const Record& record) {
   return summary;
 }
 
-void Pages::fail_as_damaged() const { context_.fail({ErrorCode::kCorruption, "a page of a collection is damaged"}); }
+void Pages::fail_as_damaged() const { context_->fail({ErrorCode::kCorruption, "a page of a collection is damaged"}); }
 
 std::string_view Pages::part_key(uint64_t number) {
   const uint64_t index = number & ~kIndexed;
@@ -63,8 +63,8 @@ std::string_view Pages::part_key(uint64_t number) {
 }
 
 void Pages::get(uint64_t number, std::string& bytes) {
-  const bool may_exist = parts_ > 0 && context_.ok();
-  if (!may_exist || !context_.take(context_.store.get_part(part_key(number), bytes))) bytes.clear();
+  const bool may_exist = parts_ > 0 && context_->ok();
+  if (!may_exist || !context_->take(context_->store.get_part(part_key(number), bytes))) bytes.clear();
 }
 
 Pages::Part* Pages::find_known(uint64_t number) {
@@ -82,7 +82,7 @@ Pages::Part& Pages::add_known(uint64_t number) {
 }
 
 Pages::Part& Pages::fetch(uint64_t number) {
-  context_.count();
+  context_->count();
   if (Part* const known = find_known(number)) return *known;
   Part& part = add_known(number);
   if (parts_ > 0) part.page.bytes().reserve(kPageCapacity);
@@ -104,7 +104,11 @@ Page& Pages::note_changed(uint64_t number, Part& part) {
   return part.page;
 }
 
-Page& Pages::change(uint64_t number) { return number == kRoot ? root_ : note_changed(number, fetch(number)); }
+Page& Pages::change(uint64_t number) {
+  if (number != kRoot) return note_changed(number, fetch(number));
+  is_root_changed_ = true;
+  return root_;
+}
 
 uint64_t Pages::add(Page page) {
   const uint64_t number = next_++;
@@ -116,7 +120,7 @@ Item Pages::keep(std::string_view element, Cutting cutting, uint32_t place, std:
   largest_ = std::max(largest_, static_cast<uint8_t>(std::bit_width(element.size())));
   added_bytes_ += element.size();
   if (added_bytes_ > api::kEntryWrittenBytesMax) {
-    context_.fail(
+    context_->fail(
         {ErrorCode::kTooLarge, fmt::format("a command stores at most {} MiB", api::kEntryWrittenBytesMax / 1_MiB)});
     return {};
   }
@@ -169,24 +173,46 @@ void Pages::flush() {
   for (const auto& [number, part] : changed_) {
     const std::string& bytes = part->page.bytes();
     const bool was_stored = part->stored_bytes > 0;
-    bytes_ += bytes.size() - part->stored_bytes;
+    bytes_ += bytes.size() - std::exchange(part->stored_bytes, bytes.size());
+    part->is_changed = false;
     if (bytes.empty()) {
-      if (was_stored) --parts_, context_.store.erase_part(key_, part_key(number));
+      if (was_stored) --parts_, context_->store.erase_part(key_, part_key(number));
       continue;
     }
-    if (prefix_.empty()) adopt(context_.store.new_generation());
+    if (prefix_.empty()) adopt(context_->store.new_generation());
     if (!was_stored) ++parts_;
     if (!was_stored && (number >= kIndexed || number < kFirstNumber)) ++next_;  // for Summary::parts_ever
-    context_.work_bytes += bytes.size();
-    context_.store.put_page(key_, part_key(number), bytes);
+    context_->work_bytes += bytes.size();
+    context_->store.put_page(key_, part_key(number), bytes);
   }
   changed_.clear();
+  is_root_changed_ = false;
+}
+
+bool Pages::may_resume() const {
+  return has_parts() && changed_.empty() && !is_root_changed_ && later_known_.size() <= first_known_.size() &&
+         added_bytes_ <= kPageCapacity;
+}
+
+void Pages::resume(Context& context, std::string_view encoded_key) {
+  context_ = &context;
+  key_ = encoded_key;
+  largest_ = largest_to_store();
+  added_bytes_ = 0;
+  // Commands that keep to a few pages, as those of a queue do, find them again. Others get their memory.
+  if (first_count_ <= first_known_.size() / 2) return;
+  for (; first_count_ > 0; --first_count_) first_known_[first_count_ - 1].stored_bytes = 0;
+  later_known_.clear();
+}
+
+uint8_t Pages::largest_to_store() const {
+  return std::min(largest_, static_cast<uint8_t>(std::bit_width(bytes_ + root_.bytes().size())));
 }
 
 void Pages::append_to_head(std::string& head, std::string_view state) const {
   head.reserve(head.size() + state.size() + root_.bytes().size() + 24);
   Encoder encoder(head);
-  encoder.u8(std::min(largest_, static_cast<uint8_t>(std::bit_width(bytes_ + root_.bytes().size()))));
+  encoder.u8(largest_to_store());
   if (has_parts() || is_shared_) encoder.varint(parts_), encoder.varint(next_), encoder.varint(bytes_);
   encoder.bytes(state);
   encoder.raw(root_.bytes());

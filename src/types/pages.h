@@ -34,13 +34,13 @@ class Pages {
   static constexpr uint64_t indexed(uint64_t index) { return index | kIndexed; }
 
   // The context and the key must outlive this object.
-  Pages(Context& context, std::string_view encoded_key) : context_(context), key_(encoded_key) {}
+  Pages(Context& context, std::string_view encoded_key) : context_(&context), key_(encoded_key) {}
   // Returns the state that the type has stored. It points into the record.
   std::string_view load(const Record& record, const CollectionHead& head);
   // Lets the pages use the generation of a collection that has other parts, too.
   void share(std::string_view generation) { adopt(generation), is_shared_ = true; }
 
-  Context& context() const { return context_; }
+  Context& context() const { return *context_; }
   void fail_as_damaged() const;
 
   // A part that does not exist is empty, and an empty one is erased. References stay valid.
@@ -73,6 +73,10 @@ class Pages {
   }
   uint64_t bytes() const { return bytes_; }
   void append_to_head(std::string& head, std::string_view state) const;
+  // Whether the collection is spread, has no changes that flush() has not written, and takes little memory.
+  bool may_resume() const;
+  // Prepares the pages for another command, as if they were loaded again. REQUIRES: may_resume().
+  void resume(Context& context, std::string_view encoded_key);
 
   // The totals in the head of a collection. They are 0 for a string, and for a hash without deadlines.
   struct Summary {
@@ -90,6 +94,7 @@ class Pages {
     bool is_changed = false;
   };
   void adopt(std::string_view generation);
+  uint8_t largest_to_store() const;
   Part* find_known(uint64_t number);
   // REQUIRES: the part is not known.
   Part& add_known(uint64_t number);
@@ -100,12 +105,13 @@ class Pages {
   std::string_view join(Item cut, std::string& buffer);
   int compare_cut(Item cut, std::string_view key);
 
-  Context& context_;
+  Context* context_;
   std::string_view key_;
   std::string prefix_;  // of the part keys, and room for their ends; empty: there is no generation yet
   size_t prefix_bytes_ = 0;
   size_t home_bytes_ = 0;
   bool is_shared_ = false;
+  bool is_root_changed_ = false;
   uint8_t largest_ = 0;  // elements have fewer than 2^largest_ bytes
   uint64_t parts_ = 0;
   uint64_t next_ = kFirstNumber;
@@ -113,8 +119,8 @@ class Pages {
   size_t added_bytes_ = 0;
   Page root_;
   // Most commands use a few parts, which then need no table.
-  std::array<uint64_t, 6> first_numbers_{};
-  std::array<Part, 6> first_known_;
+  std::array<uint64_t, 8> first_numbers_{};
+  std::array<Part, 8> first_known_;
   size_t first_count_ = 0;
   absl::node_hash_map<uint64_t, Part> later_known_;
   absl::InlinedVector<std::pair<uint64_t, Part*>, 8> changed_;  // the order of later_known_ differs between replicas

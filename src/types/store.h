@@ -13,6 +13,8 @@
 
 namespace flux::types {
 
+class OpenCollections;
+
 // The records and parts of one group, with all changes so far. Errors are those of the engine.
 class Store {
  public:
@@ -49,11 +51,16 @@ class Store {
   ClusterVersion cluster_version() const { return *version_; }
   void follow_limits_of(const ClusterVersion& version) { version_ = &version; }
 
+  // Null unless an object of that class exists for this store.
+  OpenCollections* open_collections() const { return open_collections_; }
+  void set_open_collections(OpenCollections* open) { open_collections_ = open; }
+
  protected:
   ~Store() = default;
 
  private:
   WorkMeter meter_;
+  OpenCollections* open_collections_ = nullptr;
   const ClusterVersion* version_ = &kNewestVersion;
 };
 

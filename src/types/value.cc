@@ -6,8 +6,14 @@
 
 namespace flux::types {
 
-Value::Value(Context& context, const Record* record) : context_(context), is_heard_(context.store.is_heard()) {
+Value::Value(Context& context, const Record* record) : context_(&context), is_heard_(context.store.is_heard()) {
   if (record == nullptr) note(api::HashEdit::Kind::kClear, {});
+}
+
+void Value::enter(Context& context) {
+  context_ = &context;
+  is_heard_ = context.store.is_heard();
+  edits_.clear();
 }
 
 std::string_view Value::edits() const {
@@ -15,9 +21,9 @@ std::string_view Value::edits() const {
 }
 
 api::Strings Value::read_piece(std::string_view contents, size_t each) {
-  api::Strings strings = context_.take(api::read_strings(contents, each * api::kElementsPerCommandMax));
+  api::Strings strings = context_->take(api::read_strings(contents, each * api::kElementsPerCommandMax));
   if (strings.size() % each == 0) return strings;
-  context_.fail(invalid_argument("the contents of a value are malformed"));
+  context_->fail(invalid_argument("the contents of a value are malformed"));
   return {};
 }
 
@@ -27,6 +33,12 @@ Collection::Collection(Context& context, std::string_view encoded_key, const Rec
   const CollectionHead head = context.take(read_head(*record));
   stored_count_ = head.count;
   stored_state_ = pages.load(*record, head);
+}
+
+void Collection::resume(Context& context, std::string_view encoded_key) {
+  enter(context);
+  pages.resume(context, encoded_key);
+  head_.clear();
 }
 
 Record Collection::make_record(api::ValueType type, uint64_t count, std::string_view state) {

@@ -33,15 +33,17 @@ class Value {
   virtual void import_piece(std::string_view contents) = 0;
 
   // Writes the changed parts. Returns the record, without version and deadline; it points into this object. Returns
-  // nothing if the key ends; no part is left then. Call it once.
+  // nothing if the key ends; no part is left then. Call it once for each command.
   virtual std::optional<Record> finish() = 0;
   // The changes since the value was opened, for api::Change::edits; empty unless the store is heard.
   std::string_view edits() const;
-  const Status& failure() const { return context_.failure; }
+  const Status& failure() const { return context_->failure; }
 
  protected:
   Value(Context& context, const Record* record);
-  Context& context() const { return context_; }
+  Context& context() const { return *context_; }
+  // Begins another command on a stored value.
+  void enter(Context& context);
   bool is_heard() const { return is_heard_ && edits_.size() <= api::kHashEditsBytesMax; }
   void note(api::HashEdit::Kind kind, std::string_view name, std::string_view value = {}) {
     if (is_heard()) append_fields(edits_, api::HashEdit{.kind = kind, .name = name, .value = value});
@@ -50,13 +52,18 @@ class Value {
   api::Strings read_piece(std::string_view contents, size_t each);
 
  private:
-  Context& context_;
-  const bool is_heard_;
+  Context* context_;
+  bool is_heard_;
   std::string edits_;
 };
 
 // A value whose elements are all in Pages.
 class Collection : public Value {
+ public:
+  // For OpenCollections; see Pages.
+  bool may_resume() const { return pages.may_resume(); }
+  void resume(Context& context, std::string_view encoded_key);
+
  protected:
   Collection(Context& context, std::string_view encoded_key, const Record* record);
   // What make_record() was given. The state is valid only during the constructor of the type.
