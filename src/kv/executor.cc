@@ -311,7 +311,6 @@ Status Executor::run_in_run(const api::Command& command, api::CommandResult& res
 
 Status Executor::begin_mixed_run(const api::DecodedRequest& run) {
   set_keyspace(run.keyspace);
-  remembered_bytes_ = 0;
   if (state_.epoch.is_restoring() || state_.epoch.is_importing(keyspace_.id)) {
     state_.entry.has_diverged = true;
     return {ErrorCode::kPrecondition, "a keyspace takes no mixed run while it is being loaded"};
@@ -321,19 +320,6 @@ Status Executor::begin_mixed_run(const api::DecodedRequest& run) {
   next_key_ = first_key;
   forget_key();
   return refusal;
-}
-
-// If the leader is lost, a node without a replica asks the followers for its results, and cannot repeat a firm read.
-// They remember only so much, and the results of writes matter more.
-Status Executor::read_to_remember(const api::Command& look, api::CommandResult& result) {
-  constexpr size_t kRunBytesMax = 32_KiB, kEntryBytesMax = 128_KiB;
-  const auto has_room = [this] {
-    return remembered_bytes_ <= kRunBytesMax && state_.entry.firm_read_bytes <= kEntryBytesMax;
-  };
-  if (has_room()) FLUX_RETURN_IF_ERROR(count_read(look, state_.last_version, result, state_.entry.firm_read_bytes));
-  remembered_bytes_ += result.value.size();
-  if (!has_room()) result = {.code = ErrorCode::kOverloaded};
-  return {};
 }
 
 Status Executor::run_in_mixed_run(const api::DecodedRequest& run, size_t place, api::CommandResult& result) {
@@ -352,8 +338,6 @@ Status Executor::run_in_mixed_run(const api::DecodedRequest& run, size_t place, 
     size_t& read_bytes = is_firm ? state_.entry.firm_read_bytes : state_.entry.read_bytes;
     if (wants_reads_of(run) && read_bytes <= (is_firm ? api::kEntryWrittenBytesMax : api::kEntryWorkTarget)) {
       status = count_read(command, state_.last_version, result, read_bytes);
-    } else if (is_firm && run.origin && !run.origin->sees_log && state_.entry.reader) {
-      status = read_to_remember(command, result);
     } else {
       result.code = ErrorCode::kOverloaded;
     }

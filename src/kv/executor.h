@@ -125,7 +125,6 @@ class Executor {
   }
   // Runs a Look, and adds its work to `read_bytes`.
   Status count_read(const api::Command& look, Version version, api::CommandResult& result, size_t& read_bytes);
-  Status read_to_remember(const api::Command& look, api::CommandResult& result);
   // Adds keys to the window, as far as they fit.
   void add_to_window(api::KeyspaceRef keyspace, std::span<const api::Command> commands);
   void prefetch_window();
@@ -229,7 +228,6 @@ class Executor {
   std::string_view key_of_;    // the key that key_ encodes
   std::string key_;            // the encoded key of the current command
   std::optional<api::KeyspaceRef> destination_keyspace_;
-  size_t remembered_bytes_ = 0;  // by read_to_remember(), in the current mixed run
 };
 
 }  // namespace flux::kv

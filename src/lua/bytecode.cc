@@ -188,16 +188,22 @@ class Dump {
   Meter& meter_;
 };
 
+// Nested functions repeat the names of their upvalues, so bytecode can be far larger than its text.
 int append_to_string(lua_State*, const void* piece, size_t size, void* bytes) {
-  static_cast<std::string*>(bytes)->append(static_cast<const char*>(piece), size);
-  return 0;
+  return static_cast<std::string*>(bytes)->append(static_cast<const char*>(piece), size).size() > 16_MiB ? 1 : 0;
 }
 
 }  // namespace
 
-bool assigns_only_its_own(lua_State* vm) {
+std::string dump_function(lua_State* vm) {
   std::string bytes;
-  if (lua_dump(vm, append_to_string, &bytes) != 0) return false;
+  if (lua_dump(vm, append_to_string, &bytes) != 0) return {};
+  return bytes;
+}
+
+bool assigns_only_its_own(lua_State* vm) {
+  const std::string bytes = dump_function(vm);
+  if (bytes.empty()) return false;
   meter_of(vm).spend_bytes(bytes.size());
   return Dump(bytes, meter_of(vm)).check_function().has_value();
 }

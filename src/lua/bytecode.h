@@ -2,8 +2,12 @@
 #pragma once
 
 #include <lua.hpp>
+#include <string>
 
 namespace flux::lua {
+
+// The bytecode of the Lua function on top of the stack; empty if it is huge.
+std::string dump_function(lua_State* vm);
 
 // Whether the instructions of the Lua function on top of the stack, and of all functions in its text, assign only to
 // their own variables, and to tables that they have made themselves. False if in doubt. May raise a Lua error.

@@ -6,6 +6,7 @@
 #include <unordered_map>
 #include <utility>
 
+#include "lua/bytecode.h"
 #include "lua/kept_functions.h"
 #include "lua/lib_register.h"
 #include "lua/libraries.h"
@@ -60,14 +61,14 @@ size_t bytes_of(Words words) {
 
 class Interpreter::State {
  public:
-  State() : vm_(lua_newstate(allocate, static_cast<Meter*>(&sandbox_))) {
+  explicit State(std::shared_ptr<CompiledTexts> shared)
+      : shared_(std::move(shared)), vm_(lua_newstate(allocate, static_cast<Meter*>(&sandbox_))) {
     lua_atpanic(vm_, [](lua_State*) -> int { throw Panic(); });
     FLUX_CHECK(protect([&] { open_libraries(); }));
   }
   ~State() { lua_close(vm_); }
 
   Status check(std::string_view text, std::function<bool()> must_stop) {
-    sandbox_.run = {};
     Status status;
     const End end = metered(std::move(must_stop), [&] { status = push_script(sha1_hex(text), text); });
     return end != End::kTooLarge
@@ -92,13 +93,12 @@ class Interpreter::State {
   End run(const Invocation& invocation, Host& host, std::string& reply) {
     const size_t size_before = reply.size();
     sandbox_.run = {.host = &host, .seeded_random = host.random_seed()};
-    const End end = metered([this, &host] { return !is_in_grace(host) && host.must_stop(); },
+    const End end = metered([this, &host] { return !is_loading_ && host.must_stop(); },
                             [&] {
                               sandbox_.note_given(bytes_of(invocation.keys) + bytes_of(invocation.arguments));
                               push_result(invocation);
                               append_reply(vm_, invocation.protocol, reply);
                             });
-    grace_until_.reset();
     if (end != End::kReplied) reply.resize(size_before);
     return end;
   }
@@ -231,14 +231,20 @@ class Interpreter::State {
         fmt::format("Error compiling function: {}", to_text(vm_, -1).substr(0, kLoadErrorBytesMax)));
   }
 
-  // A compilation that is stopped leaves nothing in the cache, so a long text would be slow in each of its calls.
-  void begin_grace(std::string_view text) {
-    constexpr size_t kTextBytesMax = 256_KiB;
-    constexpr double kGraceSeconds = 0.02;
-    const Host* const host = sandbox_.run.host;
-    if (host != nullptr && text.size() <= kTextBytesMax) grace_until_ = host->seconds() + kGraceSeconds;
+  // Pushes the function, if there is bytecode. Loading is not stopped halfway: it would never reach the cache.
+  bool load_shared(std::string_view sha, bool is_library) {
+    const auto compiled = shared_->find(sha, is_library);
+    if (compiled == nullptr) return false;
+    sandbox_.ask_host();
+    is_loading_ = true;
+    lua_gc(vm_, LUA_GCSTOP, 0);
+    const int status = luaL_loadbuffer(vm_, compiled->bytecode.data(), compiled->bytecode.size(), "");
+    lua_gc(vm_, LUA_GCRESTART, 0);
+    is_loading_ = false;
+    sandbox_.check();
+    if (status != 0) lua_pop(vm_, 1);
+    return status == 0;
   }
-  bool is_in_grace(const Host& host) const { return grace_until_ && host.seconds() < *grace_until_; }
 
   // Pushes the compiled script or library, and makes it the first of the cache.
   Status push_script(std::string_view sha, std::string_view text, bool is_library = false) {
@@ -246,14 +252,16 @@ class Interpreter::State {
       if (found->second->is_library != is_library) return invalid_argument("A library is no script, nor the reverse");
       scripts_.splice(scripts_.begin(), scripts_, found->second);
     } else {
-      if (sha1_hex(text) != sha) return invalid_argument("The text of the script does not have this SHA1 digest");
-      begin_grace(text);
-      FLUX_RETURN_IF_ERROR(is_library ? compile_library(text) : compile_script(text));
+      const bool is_shared = shared_ != nullptr && text.size() >= CompiledTexts::kTextBytesMin;
+      if (!is_shared || !load_shared(sha, is_library)) {
+        if (sha1_hex(text) != sha) return invalid_argument("The text of the script does not have this SHA1 digest");
+        FLUX_RETURN_IF_ERROR(is_library ? compile_library(text) : compile_script(text));
+        if (is_shared) shared_->add({std::string(sha), is_library, dump_function(vm_)});
+      }
       const int function = luaL_ref(vm_, LUA_REGISTRYINDEX);
       scripts_.push_front({std::string(sha), function, text.size(), is_library});
       by_sha_.emplace(scripts_.front().sha, scripts_.begin());
       text_bytes_ += text.size();
-      grace_until_.reset();
     }
     push_registered(scripts_.front().function);
     return {};
@@ -367,6 +375,8 @@ class Interpreter::State {
     }
   }
 
+  const std::shared_ptr<CompiledTexts> shared_;  // may be null
+  bool is_loading_ = false;                      // see load_shared()
   Sandbox sandbox_;
   lua_State* vm_;
   // References into the registry.
@@ -383,11 +393,10 @@ class Interpreter::State {
   std::list<Script> scripts_;  // the most recently used first
   std::unordered_map<std::string_view, std::list<Script>::iterator> by_sha_;
   size_t text_bytes_ = 0;
-  std::optional<double> grace_until_;  // while a text is compiled: see begin_grace()
   size_t used_after_collection_ = 0;
 };
 
-Interpreter::Interpreter() : state_(std::make_unique<State>()) {}
+Interpreter::Interpreter(std::shared_ptr<CompiledTexts> shared) : state_(std::make_unique<State>(std::move(shared))) {}
 Interpreter::~Interpreter() = default;
 
 Status Interpreter::check(std::string_view text, std::function<bool()> must_stop) {

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/status.h"
+#include "lua/compiled_texts.h"
 #include "lua/function.h"
 #include "lua/host.h"
 
@@ -40,7 +41,8 @@ struct Invocation {
 // No script sees anything that an earlier one has left. Not thread-safe.
 class Interpreter {
  public:
-  Interpreter();
+  Interpreter() : Interpreter(nullptr) {}
+  explicit Interpreter(std::shared_ptr<CompiledTexts> shared);
   ~Interpreter();
 
   // Checks the shebang and the syntax. The message of an error is that of Redis, without "ERR ".

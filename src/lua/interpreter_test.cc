@@ -239,13 +239,18 @@ TEST_F(LuaTest, a_function_cannot_change_the_globals) {
   }
 }
 
-TEST_F(LuaTest, a_host_with_little_time_still_gets_a_long_script_compiled) {
+TEST_F(LuaTest, a_long_script_is_compiled_once_for_all_interpreters) {
   std::string text = "local function unused(t)\n";
   for (int i = 0; i < 10'000; ++i) text += fmt::format("t.f{0} = {0}\n", i);
-  text += "end return 1";
-  host_.questions = 2;
-  EXPECT_EQ(host_.run(interpreter_, text), ":1\r\n");
-  EXPECT_EQ(host_.run(interpreter_, "while true do end"), "stopped");
+  text += "end global = 1";
+  const auto shared = std::make_shared<CompiledTexts>();
+  Interpreter hurried(shared), patient(shared);
+  const auto run_hurried = [&](std::string_view script) { return host_.questions = 3, host_.run(hurried, script); };
+  EXPECT_EQ(run_hurried(text), "stopped");
+  const std::string reply = FakeHost().run(patient, text);
+  EXPECT_THAT(reply, HasSubstr("user_script:10002: Attempt to modify a readonly table"));
+  EXPECT_EQ(run_hurried(text), reply);
+  EXPECT_EQ(run_hurried("while true do end"), "stopped");
 }
 
 TEST_F(LuaTest, a_compiled_library_is_no_script) {

@@ -228,11 +228,13 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
            .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
            .requests = requests_.get(),
            .scripting = {.make_engine =
-                             [this] {
+                             [this, compiled = std::make_shared<lua::CompiledTexts>()] {
                                return server::resp::make_script_engine(
-                                   access_.get(), [this](std::string_view channel, bool is_sharded) {
+                                   access_.get(),
+                                   [this](std::string_view channel, bool is_sharded) {
                                      return resp_->count_receivers(channel, is_sharded);
-                                   });
+                                   },
+                                   compiled);
                              },
                          .thread = script_executor_.get()},
            .meter = meter_.get(),

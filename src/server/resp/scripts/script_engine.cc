@@ -238,7 +238,8 @@ lua::End call_directly(lua::Host& calls, lua::Words words, int protocol, std::st
 
 class LuaEngine final : public api::ScriptEngine {
  public:
-  LuaEngine(access::Access* access, CountReceivers count) : access_(access), count_receivers_(std::move(count)) {}
+  LuaEngine(access::Access* access, CountReceivers count, std::shared_ptr<lua::CompiledTexts> shared)
+      : access_(access), count_receivers_(std::move(count)), interpreter_(std::move(shared)) {}
 
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
     const Result<AskedScript> request = read_script(script);
@@ -310,8 +311,9 @@ class LuaEngine final : public api::ScriptEngine {
 
 }  // namespace
 
-std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count) {
-  return std::make_unique<LuaEngine>(access, std::move(count));
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count,
+                                                      std::shared_ptr<lua::CompiledTexts> shared) {
+  return std::make_unique<LuaEngine>(access, std::move(count), std::move(shared));
 }
 
 }  // namespace flux::server::resp

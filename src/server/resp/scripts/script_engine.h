@@ -11,6 +11,7 @@
 
 #include "api/script_engine.h"
 #include "base/fields.h"
+#include "lua/compiled_texts.h"
 #include "server/access/access.h"
 #include "server/resp/pubsub/pubsub.h"
 #include "server/script_call.h"
@@ -40,6 +41,7 @@ inline constexpr std::string_view kCallingScript = "return redis.pcall(unpack(AR
 using CountReceivers = std::function<size_t(std::string_view channel, bool is_sharded)>;
 
 // `access` must outlive the engine. Null: everybody may do everything.
-std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count = nullptr);
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count = nullptr,
+                                                      std::shared_ptr<lua::CompiledTexts> shared = nullptr);
 
 }  // namespace flux::server::resp

@@ -1,0 +1,56 @@
+// The bytecode of the long texts that the interpreters of a process have compiled last. An interpreter whose host never
+// gives it the time to compile such a text loads it from here, once another one has had the time.
+//
+// Thread-safe.
+#pragma once
+
+#include <deque>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <string_view>
+
+#include "base/types.h"
+
+namespace flux::lua {
+
+class CompiledTexts {
+ public:
+  // A shorter text compiles within a fraction of a millisecond.
+  static constexpr size_t kTextBytesMin = 8_KiB;
+
+  struct Compiled {
+    std::string sha;
+    bool is_library = false;
+    std::string bytecode;
+  };
+
+  // Null if the text is not here.
+  std::shared_ptr<const Compiled> find(std::string_view sha, bool is_library) const {
+    const std::lock_guard lock(mutex_);
+    for (const std::shared_ptr<const Compiled>& each : newest_first_) {
+      if (each->sha == sha && each->is_library == is_library) return each;
+    }
+    return nullptr;
+  }
+
+  // Does nothing without bytecode.
+  void add(Compiled compiled) {
+    if (compiled.bytecode.empty()) return;
+    const std::lock_guard lock(mutex_);
+    bytes_ += compiled.bytecode.size();
+    newest_first_.push_front(std::make_shared<const Compiled>(std::move(compiled)));
+    for (; newest_first_.size() > (bytes_ > kBytesMax ? 1 : kTextsMax); newest_first_.pop_back())
+      bytes_ -= newest_first_.back()->bytecode.size();
+  }
+
+ private:
+  static constexpr size_t kTextsMax = 64;
+  static constexpr size_t kBytesMax = 4_MiB;
+
+  mutable std::mutex mutex_;  // guards the rest
+  std::deque<std::shared_ptr<const Compiled>> newest_first_;
+  size_t bytes_ = 0;
+};
+
+}  // namespace flux::lua
