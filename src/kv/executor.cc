@@ -336,7 +336,10 @@ Status Executor::run_in_mixed_run(const api::DecodedRequest& run, size_t place, 
     // The leader has made room for the firm reads. Their limit is for an estimate that was far too low.
     const bool is_firm = place < run.mixed_run->firm_commands;
     size_t& read_bytes = is_firm ? state_.entry.firm_read_bytes : state_.entry.read_bytes;
-    if (wants_reads_of(run) && read_bytes <= (is_firm ? api::kEntryWrittenBytesMax : api::kEntryWorkTarget)) {
+    // If the leader is lost, a node without a replica asks the followers, because it cannot repeat a firm read.
+    const bool is_remembered = is_firm && run.origin && !run.origin->sees_log && state_.entry.reader;
+    if ((wants_reads_of(run) || is_remembered) &&
+        read_bytes <= (is_firm ? api::kEntryWrittenBytesMax : api::kEntryWorkTarget)) {
       status = count_read(command, state_.last_version, result, read_bytes);
     } else {
       result.code = ErrorCode::kOverloaded;

@@ -179,7 +179,7 @@ TEST(MixedRun, leaves_out_only_reads_that_are_not_firm) {
     EXPECT_EQ(reply.results.at(i).code, i == 3 ? ErrorCode::kOverloaded : ErrorCode::kOk) << i;
 }
 
-TEST(MixedRun, a_follower_keeps_the_first_firm_reads_of_a_node_without_a_replica) {
+TEST(MixedRun, a_follower_runs_the_firm_reads_of_a_node_without_a_replica) {
   Applier follower;
   const std::string value(10_KiB, 'v');
   follower.write(api::Put{.key = "k", .value = value});
@@ -194,7 +194,7 @@ TEST(MixedRun, a_follower_keeps_the_first_firm_reads_of_a_node_without_a_replica
   };
   EXPECT_EQ(answered(true, 5, 1), "0");
   EXPECT_EQ(answered(false, 2, 1), "2");
-  EXPECT_EQ(answered(false, 5, 5), "33300");
+  EXPECT_EQ(answered(false, 5, 3), "555");
 }
 
 TEST(RunOfReads, answers_each_query_and_ends_after_much_work) {

@@ -425,7 +425,9 @@ void Worker::on_tick() {
       replica->reads().end_idle_key_feeds(now);
       replica->maintain_engine();
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
-      replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / (replicas().size() * shared_.world.loops.size()));
+      const size_t shares = replicas().size() * shared_.world.loops.size();
+      replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / shares);
+      replica->writes().outcomes().limit_reads(now, (memory == 0 ? 256_MiB : memory / 16) / shares);
     }
     disk_.maintain();
     snapshots_.free_old_segments();

@@ -29,6 +29,30 @@ void Outcomes::add(const api::Origin& origin, Index entry, const api::WriteReply
   newer_.through = entry;
 }
 
+void Outcomes::add_run(const api::Origin& origin, Index entry, std::span<const api::Command> commands,
+                       const api::WriteReply& reply, MonoTime now) {
+  if (reply.results.size() != commands.size()) return add(origin, entry, reply);
+  api::WriteReply of_writes{.status = reply.status, .position = reply.position};
+  const api::CommandResult left_out{.code = ErrorCode::kOverloaded};
+  for (size_t i = 0; i < commands.size(); ++i)
+    of_writes.results.push_back(std::holds_alternative<api::Look>(commands[i]) ? left_out : reply.results[i]);
+  add(origin, entry, of_writes);
+  if (api::value_bytes_of(reply) > read_bytes_max_) return;
+  WithReads& whole = with_reads_.emplace_back(WithReads{.origin = origin, .added = now});
+  api::encode_results(whole.results, reply);
+  whole.results.shrink_to_fit();
+  read_bytes_ += sizeof(WithReads) + whole.results.size();
+  limit_reads(now, read_bytes_max_);
+}
+
+void Outcomes::limit_reads(MonoTime now, size_t bytes_max) {
+  read_bytes_max_ = std::min(bytes_max, kReadBytesMax);
+  while (!with_reads_.empty() && (read_bytes_ > read_bytes_max_ || with_reads_.front().added + kReadsKept <= now)) {
+    read_bytes_ -= sizeof(WithReads) + with_reads_.front().results.size();
+    with_reads_.pop_front();
+  }
+}
+
 void Outcomes::forget_through(Index index) {
   older_ = newer_ = {};
   forgotten_through_ = index;
@@ -36,16 +60,18 @@ void Outcomes::forget_through(Index index) {
 
 std::string Outcomes::of(NodeId node, uint64_t first, uint64_t last) const {
   std::string found;
+  const auto offer = [&](NodeId from, uint64_t number, std::string_view results) {
+    if (from != node || number < first || number > last) return;
+    Encoder(found).u64(number);
+    Encoder(found).bytes(results);
+  };
+  for (const WithReads& each : with_reads_) offer(each.origin.node, each.origin.number, each.results);
   for (const Half* half : {&older_, &newer_}) {
     Decoder decoder(half->bytes);
     while (decoder.remaining() > 0) {
       const NodeId from(decoder.u32());
       const uint64_t number = decoder.u64();
-      const std::string_view results = decoder.bytes();
-      if (from != node || number < first || number > last) continue;
-      Encoder encoder(found);
-      encoder.u64(number);
-      encoder.bytes(results);
+      offer(from, number, decoder.bytes());
     }
     FLUX_CHECK(decoder.ok());
   }

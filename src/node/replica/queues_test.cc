@@ -202,6 +202,28 @@ TEST_F(WriteQueueTest, a_lost_write_is_not_sent_again_after_a_later_one_of_its_l
   EXPECT_EQ(unknown[0].number, 1u);
 }
 
+TEST(OutcomesTest, reads_are_kept_for_a_while_and_displace_no_write) {
+  const api::Command commands[] = {api::Look{.key = "k"}, api::Increment{"n", 1}};
+  const api::WriteReply reply{.results = {{.had_value = true, .value = std::string(1_MiB, 'v')}, {.integer = 7}}};
+  Outcomes outcomes;
+  for (uint64_t i = 1; i <= 20; ++i) outcomes.add_run({NodeId(1), i}, Index(i), commands, reply, MonoTime());
+  const auto has_read = [&](uint64_t number) {
+    const std::string found = outcomes.of(NodeId(1), number, number);
+    Decoder decoder(found);
+    EXPECT_EQ(decoder.u64(), number);
+    api::WriteReply told;
+    EXPECT_TRUE(api::decode_results(decoder.bytes(), told).ok());
+    EXPECT_EQ(told.results.at(1).integer, 7);
+    EXPECT_TRUE(told.results[0] == reply.results[0] || told.results[0].code == ErrorCode::kOverloaded);
+    return told.results[0].code == ErrorCode::kOk;
+  };
+  EXPECT_EQ(std::tuple(has_read(1), has_read(13), has_read(14)), std::tuple(false, false, true));
+  outcomes.limit_reads(MonoTime(), 2_MiB);
+  EXPECT_EQ(std::tuple(has_read(19), has_read(20)), std::tuple(false, true));
+  outcomes.limit_reads(MonoTime(Outcomes::kReadsKept), SIZE_MAX);
+  EXPECT_FALSE(has_read(20));
+}
+
 TEST(OutcomesTest, the_newest_are_remembered_for_the_node_that_asks) {
   const auto origin = [](uint64_t node, uint64_t number) {
     return api::Origin{.node = NodeId(node), .number = number};

@@ -123,7 +123,7 @@ class WritePath {
 
   // --- State
   // The outcomes of writes from nodes that do not see this log.
-  const Outcomes& outcomes() const { return outcomes_; }
+  Outcomes& outcomes() { return outcomes_; }
   // Whether requests wait for the outcome of a write that was proposed here or forwarded.
   bool awaits_outcomes() const { return queue_.has_proposed(); }
   // The newest entry whose commit the leader has told in an answer to a forwarded write.

@@ -87,9 +87,14 @@ void WritePath::on_applied(const Entry& entry, const Interest& interest, std::ve
 
 void WritePath::remember_outcomes(const Entry& entry, std::span<const api::WriteReply> replies) {
   std::string_view requests = entry.data.view().substr(kv::kEntryHeaderBytes);
+  api::DecodedRequest request;
   for (const api::WriteReply& reply : replies) {
+    std::string_view own = requests;
     const std::optional<api::Origin> origin = api::take_origin(requests);
-    if (origin && !origin->sees_log) outcomes_.add(*origin, entry.index, reply);
+    if (!origin || origin->sees_log) continue;
+    const bool is_run = api::value_bytes_of(reply) > 0 && api::take_request(own, request).ok() && request.mixed_run;
+    is_run ? outcomes_.add_run(*origin, entry.index, request.commands, reply, host_.loop().now())
+           : outcomes_.add(*origin, entry.index, reply);
   }
 }
 
