@@ -113,6 +113,7 @@ void EpollLoop::run() {
   EpollLoop* const outer = std::exchange(gathering_loop, gathers_wake_ups_ ? this : nullptr);
   while (!stopping_) {
     wait();
+    wake_others();
     turns_.set_activity({"running tasks and timers"});
     run_posted();
     run_due_timers();
