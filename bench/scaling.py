@@ -1,9 +1,13 @@
 """Measures how much time the workers and the log's thread need for a request, with 1, 2 and 4 workers a node, and predicts
 what larger machines can do. docs/design/0013-large-machines.md explains the model."""
 import argparse
+import concurrent.futures
+import os
 import pathlib
 import statistics
 import sys
+import tempfile
+import time
 
 from systems import Flux
 
@@ -36,6 +40,38 @@ def measure(nodes, workers, options):
     return found
 
 
+def disk_rate(writers: int) -> float:
+    """Returns the MB a second with which threads overwrite and sync a file each, as so many logs would."""
+    batch, batches = os.urandom(4 << 20), 64 // writers
+
+    def write(path: str) -> None:
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT), "wb", buffering=0) as file:
+            for _ in range(batches):
+                file.write(batch)
+                os.fdatasync(file)
+
+    with tempfile.TemporaryDirectory() as folder, concurrent.futures.ThreadPoolExecutor(writers) as pool:
+        for _ in ("allocate", "overwrite"):
+            began = time.monotonic()
+            list(pool.map(write, [f"{folder}/{number}" for number in range(writers)]))
+        return writers * batches * len(batch) / (time.monotonic() - began) / 1e6
+
+
+def log_rates() -> tuple[float, float]:
+    """Returns the MB that the log takes in a second of its thread's processor time, and in one of writing and syncing.
+    Large values make batches of the size that many workers would."""
+    with Flux(1, []) as system:
+        seen = []
+        for _ in ("create segments", "use them again"):
+            system.drive(["--connections", "16", "--pipeline", "8", "--read-ratio", "0", "--value-size", "65536",
+                          "--key-space", "100", "--warmup", "0", "--requests", "10000"])
+            sums = (system.cluster.metric_sum(f"fluxkv_wal_{name}")
+                    for name in ("written_bytes_total", "write_seconds_sum", "sync_seconds_sum"))
+            seen.append([thread_us(system.pids())["log"], *sums])
+    used, written, writing, syncing = (after - before for before, after in zip(*seen))
+    return written / used, written / (writing + syncing) / 1e6
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=5)
@@ -57,6 +93,9 @@ def main():
     print(f"{'  the model for 4':<34}" + "".join(f"{middle(1, 1, load) + hops[load] * 3 / 4:>8.2f}" for load in LOADS))
     print(f"{'three nodes, workers: 1':<34}" + "".join(f"{middle(3, 1, load):>8.2f}" for load in LOADS))
     print(f"{'  and their log threads':<34}" + "".join(f"{middle(3, 1, load, 'log'):>8.2f}" for load in LOADS))
+    rates = [(*log_rates(), disk_rate(1), disk_rate(4)) for _ in rounds]
+    print("\nMB a second with large batches: the log's thread {:.0f}, with its waits {:.0f}; "
+          "the disk with one file {:.0f}, with four {:.0f}".format(*map(statistics.median, zip(*rates))))
     print("\nmillion requests a second, three machines: what the workers and the log threads can do")
     for cores in (4, 16, 64):
         # One core is for the log. Each machine does a third of the work.
