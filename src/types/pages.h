@@ -65,7 +65,7 @@ class Pages {
   static size_t size_of(Item item);
   static uint32_t place_of(Item cut);
 
-  // Writes the changed parts. Afterwards only the members below may be called.
+  // Writes the changed parts. Until resume(), only the members below may be called then.
   void flush();
   bool has_parts() const { return parts_ > 0; }
   std::string_view generation() const {
