@@ -394,7 +394,9 @@ TEST(Recovery, a_survivor_whose_admission_is_lost_is_left_out) {
   lose(nodes, {0, 1});
   ASSERT_TRUE(nodes.start(2).ok() && nodes.start(added, &ticket).ok());
   nodes.pass(Millis(3'000));
-  ASSERT_THAT(outcome(recover(nodes, {2, added})), HasSubstr("in which it had joined. Stop it"));
+  const std::string refusal = outcome(recover(nodes, {2, added}));
+  ASSERT_THAT(refusal, HasSubstr("in which it had joined. Stop it"));
+  EXPECT_THAT(refusal, HasSubstr("'n4' was removed"));
   lose(nodes, {added});
   ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
   expect_whole(nodes, {2});

@@ -91,6 +91,17 @@ bool add_next(ControlReplica& replica, uint64_t id) {
   return id == 1 || replica.apply(ctrl::RemoveNode{NodeId(id - 1)}).status.ok();
 }
 
+TEST(ControlMachine, a_routine_report_does_not_hide_an_urgent_change) {
+  ControlReplica replica;
+  const ctrl::AnnounceSite report{.node = NodeId(1)};
+  replica.control().take_urgency();
+  replica.apply(add_node(1));
+  replica.apply(report);
+  EXPECT_TRUE(replica.control().take_urgency());
+  replica.apply(report);
+  EXPECT_FALSE(replica.control().take_urgency());
+}
+
 // Replicas that apply the same log have the same bytes in their engines, even if one of them restarts in between. So
 // the state replaces the commands at the same entries.
 TEST(ControlMachine, folds_at_the_same_entry_on_every_replica) {

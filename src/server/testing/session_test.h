@@ -18,13 +18,18 @@ class TestLoop final : public env::Loop {
   MonoTime precise_now() const override { return now(); }
   WallMillis wall_now() const override { return WallMillis(1); }
   void post(env::Task task) override { tasks.push_back(std::move(task)); }
-  env::TimerId call_at(MonoTime, env::Task) override { return env::TimerId(1); }
+  env::TimerId call_at(MonoTime, env::Task task) override {
+    if (keeps_timer) newest_timer = std::move(task);
+    return env::TimerId(1);
+  }
   void cancel(env::TimerId) override {}
   void set_turn_end(env::Task) override {}
   void run() {
     for (; !tasks.empty(); tasks.pop_front()) tasks.front()();
   }
   std::deque<env::Task> tasks;
+  bool keeps_timer = false;
+  env::Task newest_timer;  // only the test runs it
   MonoTime time = MonoTime(Micros(1));
 };
 
@@ -37,12 +42,13 @@ class TestStream final : public env::Stream {
     bool paused = false;
     bool closing = false;
     size_t unsent = 0;
+    size_t flushed = 0;  // the size of `out` at the last wrote()
     env::StreamHandler* handler = nullptr;
   };
   explicit TestStream(State& state) : state_(state) {}
   void set_handler(env::StreamHandler* handler) override { state_.handler = handler; }
   std::string& outbox() override { return state_.out; }
-  void wrote() override {}
+  void wrote() override { state_.flushed = state_.out.size(); }
   size_t unsent_bytes() const override { return state_.unsent; }
   void pause_reading() override { state_.paused = true; }
   void resume_reading() override { state_.paused = false; }

@@ -122,5 +122,18 @@ TEST_F(MixedRuns, other_requests_wait_for_a_run_but_not_for_mere_writes) {
   EXPECT_EQ(session->keyspace().id, KeyspaceId(7));
 }
 
+TEST_F(MixedRuns, a_slow_group_delays_earlier_replies_only_until_a_timer) {
+  loop.keeps_timer = true;
+  for (size_t round = 0; round < 2; ++round) {
+    loop.newest_timer = nullptr;
+    feed("PERSIST a\r\nGET a\r\nPERSIST b\r\nGET b\r\n");
+    answer(2 * round, "+x");
+    if (round == 0) answer(1, "+y");  // in time
+  }
+  EXPECT_LT(stream.flushed, stream.out.size());
+  if (loop.newest_timer) loop.newest_timer();
+  EXPECT_EQ(stream.flushed, stream.out.size());
+}
+
 }  // namespace
 }  // namespace flux::server::resp
