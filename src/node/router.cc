@@ -307,6 +307,8 @@ void Router::route(WaitingWrite write) {
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
   if (decoded_.is_run) return write.waiter.done({.status = {ErrorCode::kWrongShard, "the keys of a run have parted"}});
+  // A recovery has begun while the write waited. Nothing is coordinated now, and the write must not be split instead.
+  if (worker_.is_closed() && !worker_.cluster_state()->upkeep->restore) return reroute(std::move(write));
   if (must_coordinate(request, level_of(write.waiter))) return coordinate(std::move(write));
   scatter(request, std::move(write.waiter));
 }
