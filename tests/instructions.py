@@ -18,7 +18,7 @@ LIMITS = {("set", "instructions"): 28_400, ("set", "allocations"): 8.3, ("get", 
           ("get", "allocations"): 6.1, ("run", "instructions"): 17_600, ("run", "allocations"): 3.6}
 # The same for an operation of each load in sim/pipelines.h, with the work of the RESP door.
 MIXED = {"set-get": 30_200, "get-set": 30_800, "set-ttl": 29_200, "hgetall-expire": 43_300, "get-mget-set": 53_400,
-         "multi": 70_100, "push-pop": 72_600, "ycsb-a": 39_800, "ycsb-b": 83_400, "ycsb-e": 109_000, "ycsb-f": 39_800}
+         "multi": 70_100, "push-pop": 72_600, "ycsb-a": 39_800, "ycsb-b": 83_400, "ycsb-e": 98_300, "ycsb-f": 39_800}
 LIMITS |= {(load, "instructions"): limit for load, limit in MIXED.items()}
 
 
