@@ -103,7 +103,8 @@ Status StateMachine::apply_requests(const Entry& entry, std::vector<api::WriteRe
       reply.position = {.group = state_.group, .index = entry.index, .version = state_.last_version};
       executor_.turn_to(i);
       const bool is_run = requests[i].is_run || requests[i].mixed_run;
-      if (is_run != open.has_value()) is_run ? void(open.emplace(state_.draft)) : open.reset();
+      if (!is_run) open.reset();
+      if (is_run && !open) open.emplace(state_.draft);
       FLUX_RETURN_IF_ERROR(is_run ? apply_run(requests[i], reply)
                                   : executor_.run(requests[i], state_.last_version, reply));
       end_request();

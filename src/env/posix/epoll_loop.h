@@ -59,8 +59,8 @@ class EpollLoop final : public Loop {
 
   // Runs turns on the calling thread until stop(). May be called again after that.
   void run();
-  // From now on, a loop to which this one posts is woken only after the present phase of the turn, and finds its tasks
-  // together. REQUIRES: no task of this loop waits for another loop.
+  // Call it before run(). This loop then wakes those to which it posts only after each phase of its turn, so they find
+  // their tasks together. REQUIRES: no task of this loop waits for another loop.
   void gather_wake_ups() { gathers_wake_ups_ = true; }
   // Ends run() after the current turn. Thread-safe.
   void stop();
