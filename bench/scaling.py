@@ -57,19 +57,19 @@ def disk_rate(writers: int) -> float:
         return writers * batches * len(batch) / (time.monotonic() - began) / 1e6
 
 
-def log_rates() -> tuple[float, float]:
-    """Returns the MB that the log takes in a second of its thread's processor time, and in one of writing and syncing.
-    Large values make batches of the size that many workers would."""
+def log_rates() -> tuple[float, float, float]:
+    """Returns the MB that the log takes in a second of its threads' processor time, and in one of its cycles, and the
+    part of these in which it waits for a sync. Large values make batches of the size that many workers would."""
     with Flux(1, []) as system:
         seen = []
-        for _ in ("create segments", "use them again"):
+        for requests in 40_000, 20_000:  # the first of these create segments, whose zeros take half of the disk
             system.drive(["--connections", "16", "--pipeline", "8", "--read-ratio", "0", "--value-size", "65536",
-                          "--key-space", "100", "--warmup", "0", "--requests", "10000"])
+                          "--key-space", "100", "--warmup", "0", "--requests", str(requests)])
             sums = (system.cluster.metric_sum(f"fluxkv_wal_{name}")
                     for name in ("written_bytes_total", "write_seconds_sum", "sync_seconds_sum"))
             seen.append([thread_us(system.pids())["log"], *sums])
     used, written, writing, syncing = (after - before for before, after in zip(*seen))
-    return written / used, written / (writing + syncing) / 1e6
+    return written / used, written / (writing + syncing) / 1e6, syncing / (writing + syncing)
 
 
 def main():
@@ -94,7 +94,7 @@ def main():
     print(f"{'three nodes, workers: 1':<34}" + "".join(f"{middle(3, 1, load):>8.2f}" for load in LOADS))
     print(f"{'  and their log threads':<34}" + "".join(f"{middle(3, 1, load, 'log'):>8.2f}" for load in LOADS))
     rates = [(*log_rates(), disk_rate(1), disk_rate(4)) for _ in rounds]
-    print("\nMB a second with large batches: the log's thread {:.0f}, with its waits {:.0f}; "
+    print("\nMB a second with large batches: for the log's CPU time {:.0f}, for its cycles {:.0f} ({:.0%} syncs); "
           "the disk with one file {:.0f}, with four {:.0f}".format(*map(statistics.median, zip(*rates))))
     print("\nmillion requests a second, three machines: what the workers and the log threads can do")
     for cores in (4, 16, 64):

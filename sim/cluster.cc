@@ -178,6 +178,7 @@ void Cluster::make_process(size_t i) {
   host.loop = std::move(host.other_loops.front());
   host.other_loops.erase(host.other_loops.begin());
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.write_max, knobs_.sync_max);
+  host.log_staging = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.write_max, Micros(1));
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, knobs_.background_max, knobs_.background_max);
   host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
   host.side = std::make_unique<SimExecutor>(world_, *host.loop, Micros(5'000), Micros(1'000));
@@ -239,6 +240,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .network = network_,
        .loops = {all.begin(), all.end()},
        .log_executor = *host.log_executor,
+       .log_staging = *host.log_staging,
        .housekeeping = *host.housekeeping,
        .background = *host.background,
        .side_threads = std::vector<env::Executor*>(all.size(), host.side.get()),
@@ -292,6 +294,7 @@ void Cluster::end_process(size_t i) {
   host.doors.reset();
   host.node.reset();
   host.log_executor.reset();
+  host.log_staging.reset();
   host.housekeeping.reset();
   host.background.reset();
   host.scripts.reset();

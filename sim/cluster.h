@@ -165,6 +165,7 @@ class Cluster {
     std::unique_ptr<SimLoop> loop;
     std::vector<std::unique_ptr<SimLoop>> other_loops;
     std::unique_ptr<SimExecutor> log_executor;
+    std::unique_ptr<SimExecutor> log_staging;
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
     std::unique_ptr<SimExecutor> scripts;

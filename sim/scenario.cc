@@ -88,6 +88,7 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
   host.fatal = Status();
   host.loop = std::make_unique<SimLoop>(world_, host_id(i), host.clock);
   host.log_executor = std::make_unique<SimExecutor>(world_, *host.loop, Micros(200), Micros(2000));
+  host.log_staging = std::make_unique<SimExecutor>(world_, *host.loop, Micros(200), Micros(1));
   host.housekeeping = std::make_unique<SimExecutor>(world_, *host.loop, Micros(20'000), Micros(20'000));
   host.scripts = std::make_unique<SimExecutor>(world_, *host.loop, Micros(100'000), Micros(100'000));
   host.side = std::make_unique<SimExecutor>(world_, *host.loop, Micros(5'000), Micros(1'000));
@@ -97,6 +98,7 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
                          .network = network_,
                          .loops = {host.loop.get()},
                          .log_executor = *host.log_executor,
+                         .log_staging = *host.log_staging,
                          .housekeeping = *host.housekeeping,
                          .background = *host.background,
                          .side_threads = {host.side.get()},
@@ -138,6 +140,7 @@ void Nodes::end_process(size_t i) {
   host.wire.reset();
   host.node.reset();
   host.log_executor.reset();
+  host.log_staging.reset();
   host.housekeeping.reset();
   host.background.reset();
   host.scripts.reset();

@@ -146,6 +146,7 @@ class Nodes {
     std::unique_ptr<env::testing::FakeFs> fs = std::make_unique<env::testing::FakeFs>();
     std::unique_ptr<SimLoop> loop;
     std::unique_ptr<SimExecutor> log_executor;
+    std::unique_ptr<SimExecutor> log_staging;
     std::unique_ptr<SimExecutor> housekeeping;
     std::unique_ptr<SimExecutor> background;
     std::unique_ptr<SimExecutor> scripts;

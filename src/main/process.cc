@@ -67,8 +67,7 @@ void add_process_metrics(std::vector<prometheus::MetricFamily>& families, const 
                   number(node.wal.bytes_written));
   builder.counter("fluxkv_wal_appended_bytes_total", "Bytes of records appended to the log.",
                   number(node.wal.bytes_appended));
-  builder.counter("fluxkv_wal_batches_total", "Batches written to the log; each is one write.",
-                  number(node.wal.batches));
+  builder.counter("fluxkv_wal_batches_total", "Batches written to the log.", number(node.wal.batches));
   builder.counter("fluxkv_wal_syncs_total", "Syncs of the log.", number(node.wal.syncs));
   builder.gauge("fluxkv_wal_segments", "Segments with entries that are still needed.", number(node.wal.segments_live));
   builder.gauge("fluxkv_wal_full", "1 while the log's disk has no space and writes are refused.",
@@ -168,6 +167,7 @@ NodeProcess::~NodeProcess() {
   wire_.reset();
   grpc_.reset();
   log_executor_.reset();
+  log_staging_.reset();
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
@@ -191,6 +191,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   } else {
     log_executor_ = std::make_unique<env::ThreadExecutor>("flux-log");
   }
+  log_staging_ = std::make_unique<env::ThreadExecutor>("flux-log-stage");
   housekeeping_ = std::make_unique<env::ThreadExecutor>("flux-segments", env::ThreadExecutor::Priority::kLow);
   background_ = std::make_unique<env::ThreadExecutor>("flux-background", env::ThreadExecutor::Priority::kLow);
   login_executor_ = std::make_unique<env::ThreadExecutor>("flux-login", env::ThreadExecutor::Priority::kLow);
@@ -219,6 +220,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
            .network = certificates_->peer_network(),
            .loops = std::move(loops),
            .log_executor = *log_executor_,
+           .log_staging = *log_staging_,
            .housekeeping = *housekeeping_,
            .background = *background_,
            .side_threads = std::move(side_threads),
@@ -397,6 +399,7 @@ Status NodeProcess::shut_down() {
   wire_.reset();
   grpc_.reset();
   log_executor_.reset();  // its thread, if it has one, first finishes all tasks
+  log_staging_.reset();
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();

@@ -92,6 +92,7 @@ class NodeProcess {
   std::vector<std::unique_ptr<env::EpollLoop>> loops_;
   env::EpollLoop watch_loop_;
   std::unique_ptr<env::Executor> log_executor_;
+  std::unique_ptr<env::Executor> log_staging_;
   std::unique_ptr<env::Executor> housekeeping_;
   std::unique_ptr<env::Executor> background_;
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords

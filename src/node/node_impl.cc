@@ -114,8 +114,8 @@ Status NodeImpl::open_storage() {
   FLUX_TRY(engines_, Engines::open(options_, world_.entropy, world_.open_store));
   engines_->fit_into(options_.memory_bytes_max);
   snapshots_ = std::make_unique<SnapshotStore>(world_.fs, options_.data_dir + "/snapshots");
-  persister_ =
-      std::make_unique<Persister>(*wal_, world_.log_executor, world_.housekeeping, options_.fsync, world_.fatal);
+  persister_ = std::make_unique<Persister>(*wal_, world_.log_executor, world_.log_staging, world_.housekeeping,
+                                           options_.fsync, world_.fatal);
   disk_ = std::make_unique<DiskBudget>(world_.fs, world_.housekeeping, options_, *wal_, *persister_, engines_->rocks());
   return {};
 }

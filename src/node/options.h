@@ -76,6 +76,7 @@ struct World {
   env::Network& network;
   std::vector<env::Loop*> loops;             // one per worker
   env::Executor& log_executor;               // only for writes and syncs of the log
+  env::Executor& log_staging;                // only for Wal::stage()
   env::Executor& housekeeping;               // freeing and preparing segments of the log
   env::Executor& background;                 // snapshots and flushes, which may take long
   std::vector<env::Executor*> side_threads;  // one per worker, for long reads and for freeing memory

@@ -43,6 +43,8 @@ class Log final : public Wal {
 
   Lsn seal() override;
   Status write() override;
+  bool wants_staging() const override;
+  Status stage() override;
   Status sync() override;
   bool wants_sync() const override { return unsynced_.size() > 1; }
   Lsn appended_through() const override;
@@ -83,6 +85,12 @@ class Log final : public Wal {
     size_t end;
     bool new_segment;
   };
+  // A batch that is in the active segment, except for its header.
+  struct StagedBatch {
+    BatchHeader header;
+    uint64_t offset;
+    Lsn through;
+  };
 
   // --- Opening (log.cc) ---
   Status adopt_segments(Recovered& recovered);
@@ -93,14 +101,21 @@ class Log final : public Wal {
   void record(GroupLog& log, RecordView record);
   size_t groups_max() const;
 
-  // --- The cycle (log_write.cc). Only for the thread that writes and syncs. ---
+  // --- The cycle (log_write.cc). ---
+  Status write_staged_headers();
   std::vector<PlannedBatch> plan(const std::string& records) const;
   Status ready_segments(size_t count);
   Result<SegmentPtr> make_segment(uint64_t bytes);
   Status write_batches(const std::vector<PlannedBatch>& batches);
   void add_checkpoint(std::string& out, uint32_t flags);
   void add_batch(std::string& out, std::string_view records, uint32_t flags);
+  BatchHeader add_batch_without_header(std::string& out, std::string_view records, uint32_t flags);
+  void put_header(BatchHeader header, char* target);
   Status write_out(const std::string& out, uint64_t offset);
+  void note_unsynced();
+  // These two REQUIRE that mutex_ is held.
+  bool may_stage() const;
+  void end_flight();
   Status poison(Status error);
 
   // --- Reads (log_read.cc) ---
@@ -138,6 +153,7 @@ class Log final : public Wal {
   Status move_entries();
   void advance_floor();
   std::vector<SegmentPtr> take_free_segments();
+  Status free_old_segments();
   Status dispose(const SegmentPtr& segment);
 
   env::Fs& fs_;
@@ -180,13 +196,17 @@ class Log final : public Wal {
   SegmentId durable_segment_;     // the segment of the last synced batch
   // --- end of mutex_ ---
 
-  // Used only by the thread that writes and syncs.
+  std::mutex writing_mutex_;                       // guards the next members; locked before the other two
   SegmentPtr active_;                              // live_.back()
   absl::btree_map<GroupId, GroupSummary> placed_;  // each group's state after the batches so far
   uint64_t offset_ = kPageBytes;                   // place of the next batch in the live segment
   uint64_t next_sequence_ = 1;
-  uint64_t durable_sequence_ = 0;
   uint32_t epoch_ = 0;
+  std::vector<StagedBatch> staged_;
+
+  // Used only by the thread that writes and syncs.
+  uint64_t written_sequence_ = 0;  // of the last batch that has its header
+  uint64_t durable_sequence_ = 0;
   bool marked_ = true;  // nothing was written since the last mark
   std::vector<SegmentPtr> unsynced_;
 };

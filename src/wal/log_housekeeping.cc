@@ -127,9 +127,8 @@ bool Log::wants_maintenance() const {
   return poison_.ok() && (housekeeping_due_ || lacks_spares() || has_surplus_spares());
 }
 
-Status Log::maintain() {
-  FLUX_RETURN_IF_ERROR(move_entries());
-  const std::lock_guard making(making_mutex_);
+// REQUIRES: making_mutex_ is held.
+Status Log::free_old_segments() {
   std::vector<SegmentPtr> free;
   {
     const std::lock_guard lock(mutex_);
@@ -141,6 +140,13 @@ Status Log::maintain() {
   for (SegmentPtr& segment : free) {
     if (Status disposed = dispose(segment); !disposed.ok()) return poison(std::move(disposed));
   }
+  return {};
+}
+
+Status Log::maintain() {
+  FLUX_RETURN_IF_ERROR(move_entries());
+  const std::lock_guard making(making_mutex_);
+  FLUX_RETURN_IF_ERROR(free_old_segments());
   if (Status removed = remove_surplus_spares(); !removed.ok()) return poison(std::move(removed));
   for (;;) {
     const Result<uint64_t> free_bytes = pool_.free_bytes();
@@ -155,10 +161,15 @@ Status Log::maintain() {
     Result<SegmentPtr> made = may_make ? make_segment(options_.segment_bytes)
                                        : Status(ErrorCode::kNoSpace, "the rest of the disk is needed to save the data");
     if (!made.ok() && made.status().code() != ErrorCode::kNoSpace) return poison(made.status());
-    const std::lock_guard lock(mutex_);
-    lacks_segment_ = !made.ok();
-    if (!made.ok()) return made.status();
-    spares_.push_back(std::move(made).value());
+    {
+      const std::lock_guard lock(mutex_);
+      lacks_segment_ = !made.ok();
+      if (!made.ok()) return made.status();
+      spares_.push_back(std::move(made).value());
+    }
+    // A busy log uses a spare while the next one is filled. Unless old segments come back meanwhile, this loop does not
+    // end, and its zeros take half of the disk's time.
+    FLUX_RETURN_IF_ERROR(free_old_segments());
   }
 }
 

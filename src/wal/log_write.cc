@@ -9,10 +9,14 @@ namespace {
 
 // Memory that a buffer may keep between two cycles.
 constexpr size_t kBufferKeptBytes = 4_MiB;
+// A staged batch has at least this part of a segment: usually 512 KiB.
+constexpr uint64_t kStagedBatchesInSegment = 128;
 
 }  // namespace
 
 Status Log::write() {
+  const std::lock_guard writing(writing_mutex_);
+  FLUX_RETURN_IF_ERROR(write_staged_headers());
   {
     const std::lock_guard lock(mutex_);
     if (!poison_.ok()) return poison_;
@@ -37,8 +41,64 @@ Status Log::write() {
   FLUX_RETURN_IF_ERROR(write_batches(batches));
   const std::lock_guard lock(mutex_);
   written_ = flight_.through;
+  end_flight();
+  return {};
+}
+
+void Log::end_flight() {
   flight_.bytes.clear();
   if (flight_.bytes.capacity() > kBufferKeptBytes) flight_.bytes.shrink_to_fit();
+}
+
+// Sealed records must be written first. Without a spare, the padding of further batches would use up last_room().
+bool Log::may_stage() const {
+  // Until a header with this epoch is durable, the next start would take the same epoch, and so the same salts.
+  if (durable_through() == Lsn()) return false;
+  const uint64_t bytes = pending_.bytes.size();
+  return bytes >= options_.segment_bytes / kStagedBatchesInSegment && sealed_.bytes.empty() && !spares_.empty() &&
+         page_round_up(kBatchHeaderBytes + bytes) <= room_left_;
+}
+
+bool Log::wants_staging() const {
+  const std::lock_guard lock(mutex_);
+  return may_stage();
+}
+
+Status Log::stage() {
+  const std::lock_guard writing(writing_mutex_);
+  {
+    const std::lock_guard lock(mutex_);
+    if (!poison_.ok() || !may_stage()) return poison_;
+    std::swap(flight_, pending_);
+    pending_.begin = sealed_.begin = flight_.end();
+  }
+  FLUX_PROBE("a batch of the log is staged");
+  std::string out;
+  const uint64_t offset = offset_;
+  const BatchHeader header = add_batch_without_header(out, flight_.bytes, 0);
+  FLUX_RETURN_IF_ERROR(write_out(out, offset));
+  staged_.push_back({.header = header, .offset = offset, .through = flight_.through});
+  const std::lock_guard lock(mutex_);
+  active_->batches.push_back({.begin = flight_.begin, .offset = offset, .salt = header.salt(options_.store_id)});
+  active_->end = flight_.end();
+  end_flight();
+  return {};
+}
+
+// A header says which batches are synced. One that was written during a sync would not cover the batches of that sync,
+// and recovery would take damage in them for a torn write.
+Status Log::write_staged_headers() {
+  if (staged_.empty()) return {};
+  FLUX_RETURN_IF_ERROR(status());
+  note_unsynced();
+  std::string header(kBatchHeaderBytes, '\0');
+  for (const StagedBatch& batch : staged_) {
+    put_header(batch.header, header.data());
+    if (Status written = active_->file->write_at(batch.offset, header); !written.ok())
+      return poison(std::move(written));
+  }
+  written_ = staged_.back().through;
+  staged_.clear();
   return {};
 }
 
@@ -132,6 +192,7 @@ Status Log::write_batches(const std::vector<PlannedBatch>& batches) {
         .salt = BatchHeader{.segment_id = active_->id, .sequence = next_sequence_, .epoch = epoch_}.salt(
             options_.store_id)};
     add_batch(out, records.substr(batch.begin, batch.end - batch.begin), 0);
+    note_unsynced();
     FLUX_RETURN_IF_ERROR(write_out(out, offset));
     const std::lock_guard lock(mutex_);
     active_->batches.push_back(place);
@@ -150,11 +211,22 @@ void Log::add_checkpoint(std::string& out, uint32_t flags) {
   add_batch(out, records, BatchHeader::kCheckpoint | flags);
 }
 
-// Appends a batch with these records, and updates placed_.
 void Log::add_batch(std::string& out, std::string_view records, uint32_t flags) {
+  const size_t start = out.size();
+  const BatchHeader header = add_batch_without_header(out, records, flags);
+  put_header(header, &out[start]);
+}
+
+void Log::put_header(BatchHeader header, char* target) {
+  header.durable_through = durable_sequence_;
+  encode_batch_header(header, options_.store_id, target);
+  written_sequence_ = header.sequence;
+}
+
+// Appends a batch with these records and with zeros for its header, and updates placed_.
+BatchHeader Log::add_batch_without_header(std::string& out, std::string_view records, uint32_t flags) {
   BatchHeader header{.segment_id = active_->id,
                      .sequence = next_sequence_++,
-                     .durable_through = durable_sequence_,
                      .epoch = epoch_,
                      .records_bytes = static_cast<uint32_t>(records.size()),
                      .flags = flags};
@@ -176,24 +248,27 @@ void Log::add_batch(std::string& out, std::string_view records, uint32_t flags) 
     }
     at += record.bytes();
   }
-  encode_batch_header(header, options_.store_id, &out[start]);
   const std::lock_guard lock(mutex_);
   stats_.batches += 1;
   stats_.bytes_padded += header.batch_bytes() - kBatchHeaderBytes - records.size();
+  return header;
 }
 
 Status Log::write_out(const std::string& out, uint64_t offset) {
   const SegmentPtr& segment = active_;
   FLUX_CHECK(offset % kPageBytes == 0);
   FLUX_CHECK(offset + out.size() <= segment->bytes);
-  if (unsynced_.empty() || unsynced_.back() != segment) unsynced_.push_back(segment);
   if (Status written = segment->file->write_at(offset, out); !written.ok()) return poison(std::move(written));
   offset_ = offset + out.size();
-  marked_ = false;
   const std::lock_guard lock(mutex_);
   room_left_ = segment->bytes - offset_;
   stats_.bytes_written += out.size();
   return {};
+}
+
+void Log::note_unsynced() {
+  if (unsynced_.empty() || unsynced_.back() != active_) unsynced_.push_back(active_);
+  marked_ = false;
 }
 
 Status Log::sync() {
@@ -205,7 +280,7 @@ Status Log::sync() {
   for (const SegmentPtr& segment : unsynced_) {
     if (Status synced = segment->file->sync(); !synced.ok()) return poison(std::move(synced));
   }
-  durable_sequence_ = next_sequence_ - 1;
+  durable_sequence_ = written_sequence_;
   const std::lock_guard lock(mutex_);
   durable_ = written_through();
   durable_segment_ = unsynced_.back()->id;
@@ -216,12 +291,14 @@ Status Log::sync() {
 
 Status Log::close() {
   FLUX_RETURN_IF_ERROR(flush());
-  if (marked_) return {};
+  const std::lock_guard writing(writing_mutex_);
+  if (marked_ || !staged_.empty()) return {};
   // If there is no room for the mark, the log is still valid without it.
   const size_t records_bytes = placed_.size() * (kRecordHeaderBytes + kGroupStateBytes);
   if (offset_ + page_round_up(kBatchHeaderBytes + records_bytes) > active_->bytes) return {};
   std::string out;
   add_checkpoint(out, BatchHeader::kMark);
+  note_unsynced();
   FLUX_RETURN_IF_ERROR(write_out(out, offset_));
   FLUX_RETURN_IF_ERROR(sync());
   marked_ = true;

@@ -7,7 +7,7 @@
 // meanwhile form the next batch.
 //
 // Threads: all calls are thread-safe. write() and sync() are one cycle (write, sync, write, sync...), and only one
-// thread at a time may run it. Appends, reads and maintain() may run at the same time.
+// thread at a time may run it. Appends, reads, stage() and maintain() may run at the same time.
 //
 // Errors: the first failed write or sync poisons the log. Every later mutation, write, sync and maintain returns that
 // error. The process should stop, because the state of what was being written is unknown. kNoSpace from write() is the
@@ -177,6 +177,12 @@ class Wal {
   virtual Lsn seal() = 0;
   // Writes the sealed records, with one write call unless a segment ends. Does nothing if there are none.
   virtual Status write() = 0;
+  // Does most of the next write() in advance, so that another thread can do it during a sync: writes the pending
+  // records as a batch without its header. Recovery ignores them until write() has added that. Does nothing unless
+  // wants_staging().
+  virtual Status stage() = 0;
+  // True if the pending records are worth a batch of their own, and the segment has room for it.
+  virtual bool wants_staging() const = 0;
   // Makes durable what was written.
   virtual Status sync() = 0;
   // True if several segments are not synced. Until they are, no old segment is freed. Only for the thread that writes.

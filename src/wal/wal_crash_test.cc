@@ -170,7 +170,7 @@ TEST_F(WalCrashTest, random_crashes) {
       begin_life();
       if (rng.chance(0.8)) fs.stop_after(rng.between(1, 60));
       for (uint64_t step = rng.between(1, 80); step > 0 && wal->status().ok(); --step) {
-        const uint64_t what = rng.below(10);
+        const uint64_t what = rng.below(14);
         if (what < 6) {
           if (!mutate(rng)) break;
         } else if (what == 6) {
@@ -180,6 +180,8 @@ TEST_F(WalCrashTest, random_crashes) {
           const bool maintained = wal->maintain().ok();
           mutated(wal->appended_through() - base_lsn_ - (history_.size() - 1));  // moved entries change nothing
           if (!maintained) break;
+        } else if (what >= 10) {
+          if (!(what == 10 ? wal->sync() : wal->stage()).ok()) break;
         } else {
           if (!wal->flush().ok()) break;
         }

@@ -104,6 +104,39 @@ TEST_F(WalHousekeepingTest, freed_segments_are_recycled_and_then_removed) {
   EXPECT_EQ(log(1), fmt::format("7^1=h*{}", 9 * kPageBytes));
 }
 
+// Lets a test write to the log whenever maintain() measures the disk.
+struct InterruptedFs final : env::Fs {
+  using Path = const std::string&;
+  explicit InterruptedFs(env::Fs& real) : fs(real) {}
+  Result<std::unique_ptr<env::File>> open(Path path, env::OpenMode mode) override { return fs.open(path, mode); }
+  Status remove(Path path) override { return fs.remove(path); }
+  Status rename(Path from, Path to) override { return fs.rename(from, to); }
+  Status create_dirs(Path path) override { return fs.create_dirs(path); }
+  Status sync_dir(Path path) override { return fs.sync_dir(path); }
+  Result<std::vector<std::string>> list(Path path) override { return fs.list(path); }
+  Result<bool> exists(Path path) override { return fs.exists(path); }
+  Result<std::unique_ptr<env::DirLock>> lock_dir(Path path) override { return fs.lock_dir(path); }
+  Result<uint64_t> free_bytes(Path path) override { return interrupt(), fs.free_bytes(path); }
+
+  env::Fs& fs;
+  std::function<void()> interrupt = [] {};
+};
+
+TEST_F(WalHousekeepingTest, segments_are_freed_although_each_new_spare_is_used_at_once) {
+  InterruptedFs interrupted(fs);
+  wal = Wal::open(interrupted, "wal", options).value();
+  maintain();
+  append_big(1, 1);
+  uint64_t last = 1;
+  interrupted.interrupt = [&] {
+    if (last < 50) compact(1, last, 1), append_big(1, ++last);
+  };
+  maintain();
+  EXPECT_GT(last, 1u);
+  EXPECT_LE(wal->stats().segments_created, 5u);
+  wal.reset();
+}
+
 // F33: the records of a recycled segment never come back.
 TEST_F(WalHousekeepingTest, records_of_a_recycled_segment_never_come_back) {
   options.spare_segments = 1;
@@ -383,6 +416,7 @@ TEST_F(WalHousekeepingTest, threads_get_along) {
       for (uint64_t i = 1; i <= 500; ++i) {
         if (!wal->append(GroupId(group), entries(i, 1, {fmt::format("{}-{}", group, i) + std::string(i, 'x')})).ok())
           ++lost;
+        if (!wal->stage().ok()) ++lost;
         const GroupLogState now = wal->state(GroupId(group));
         const auto read = wal->read(GroupId(group), now.base.index + 1, now.last.index, 1_MiB);
         if (!read.ok() || !read->back().data.view().starts_with(fmt::format("{}-", group))) ++lost;

@@ -343,5 +343,53 @@ TEST_F(WalTest, dump_shows_what_is_there) {
   EXPECT_NE(text.find("entry 2^2"), std::string::npos) << text;
 }
 
+class WalStagingTest : public WalFixture {
+ protected:
+  // Entry 2 is written, and entry 3 is staged during its sync.
+  void SetUp() override {
+    open(), maintain();
+    append(1, 1, 1, {std::string(1000, 'a')});
+    EXPECT_FALSE(wal->wants_staging()) << "the epoch is not durable";
+    commit();
+    append(1, 2, 1, {std::string(1000, 'b')});
+    const Lsn second = wal->seal();
+    append(1, 3, 1, {std::string(1000, 'c')});
+    EXPECT_FALSE(wal->wants_staging()) << "sealed records come first";
+    ASSERT_TRUE(wal->write().ok() && wal->wants_staging() && wal->stage().ok() && wal->sync().ok());
+    EXPECT_EQ(wal->written_through(), second);
+    EXPECT_EQ(wal->durable_through(), second);
+    EXPECT_EQ(log(1), "1^1=a*1000 2^1=b*1000 3^1=c*1000");
+  }
+};
+
+TEST_F(WalStagingTest, recovery_ignores_a_batch_without_its_header) {
+  reopen(CrashPolicy::keep_all());
+  EXPECT_TRUE(wal->recovery().damaged.empty());
+  EXPECT_EQ(log(1), "1^1=a*1000 2^1=b*1000");
+}
+
+TEST_F(WalStagingTest, the_next_cycle_writes_only_the_header) {
+  const uint64_t written = fs.counts().bytes_written;
+  commit();
+  EXPECT_EQ(fs.counts().bytes_written - written, kBatchHeaderBytes);
+  EXPECT_EQ(wal->durable_through(), wal->appended_through());
+  reopen();
+  EXPECT_EQ(log(1), "1^1=a*1000 2^1=b*1000 3^1=c*1000");
+}
+
+TEST_F(WalStagingTest, damage_in_the_batch_before_is_not_taken_for_a_torn_write) {
+  commit();
+  rot(1, fs.contents(segment(1)).find("bbbb"));
+  reopen();
+  EXPECT_EQ(state(1).damage.lost_first, Index(2));
+}
+
+TEST_F(WalStagingTest, a_failed_header_poisons_the_log) {
+  fs.fail_once(FsOp::kWrite, 1, ErrorCode::kNoSpace);
+  EXPECT_EQ(wal->flush().code(), ErrorCode::kIo);
+  EXPECT_EQ(wal->flush().code(), ErrorCode::kIo);
+  EXPECT_LT(wal->written_through(), wal->appended_through());
+}
+
 }  // namespace
 }  // namespace flux::wal::testing

@@ -12,9 +12,14 @@ constexpr Micros kFullRetry = Millis(200);
 
 }  // namespace
 
-Persister::Persister(wal::Wal& wal, env::Executor& log_executor, env::Executor& background, FsyncMode mode,
-                     std::function<void(const Status&)> fatal)
-    : wal_(wal), log_executor_(log_executor), background_(background), mode_(mode), fatal_(std::move(fatal)) {}
+Persister::Persister(wal::Wal& wal, env::Executor& log_executor, env::Executor& staging_executor,
+                     env::Executor& background, FsyncMode mode, std::function<void(const Status&)> fatal)
+    : wal_(wal),
+      log_executor_(log_executor),
+      staging_executor_(staging_executor),
+      background_(background),
+      mode_(mode),
+      fatal_(std::move(fatal)) {}
 
 void Persister::add_listener(env::Loop& loop, std::function<void()> on_durable) {
   listeners_.push_back({.loop = &loop, .on_durable = std::move(on_durable)});
@@ -32,17 +37,27 @@ SyncStats Persister::stats() const {
 void Persister::kick(env::Loop& loop) {
   bool tick = false;
   {
-    const std::lock_guard lock(mutex_);
+    std::unique_lock lock(mutex_);
     if (stopping_) return;
     if (running_) {
       again_ = true;
-      return;
+      lock.unlock();
+      return stage_if_due(loop);
     }
     running_ = true;
     if (mode_ == FsyncMode::kEverySecond && !ticking_) tick = ticking_ = true;
   }
   if (tick) sync_every_second(loop);
   start_cycle(loop);
+}
+
+void Persister::stage_if_due(env::Loop& loop) {
+  if (!wal_.wants_staging() || has_staging_queued_.exchange(true)) return;
+  const auto stage = [this] {
+    has_staging_queued_ = false;
+    static_cast<void>(wal_.stage().ok());  // an error poisons the log, so the next cycle reports it
+  };
+  staging_executor_.submit(loop, stage, [] {}, [] {});
 }
 
 void Persister::start_cycle(env::Loop& loop) {
@@ -62,12 +77,24 @@ void Persister::start_cycle(env::Loop& loop) {
         sync_began_ = loop.precise_now();
         sync_status_ = write_status_.ok() && (must_sync || wal_.wants_sync()) ? wal_.sync() : Status();
         sync_ended_ = loop.precise_now();
+        has_outcome_ = true;
+        for (const Listener& listener : listeners_) {
+          if (listener.loop != &loop) listener.loop->post([this, &listener] { cycle_done(*listener.loop); });
+        }
       },
       [this, &loop] { cycle_done(loop); });
 }
 
+// Every loop hears of the cycle, and the first one goes on with it. So a busy worker delays no other worker's writes.
 void Persister::cycle_done(env::Loop& loop) {
   if (stopping_) return;
+  if (has_outcome_.exchange(false)) take_outcome(loop);
+  for (const Listener& listener : listeners_) {
+    if (listener.loop == &loop) listener.on_durable();
+  }
+}
+
+void Persister::take_outcome(env::Loop& loop) {
   const bool full = write_status_.code() == ErrorCode::kNoSpace;
   if (!write_status_.ok() && !full) return fatal_(write_status_.with("the log cannot be written"));
   if (!sync_status_.ok()) return fatal_(sync_status_.with("the log cannot be synced"));
@@ -90,13 +117,6 @@ void Persister::cycle_done(env::Loop& loop) {
   if (full) {
     loop.call_after(kFullRetry, [this, &loop] { start_cycle(loop); });
     return;
-  }
-  for (const Listener& listener : listeners_) {
-    if (listener.loop == &loop) {
-      listener.on_durable();
-    } else {
-      listener.loop->post([&listener] { listener.on_durable(); });
-    }
   }
   if (go_on) start_cycle(loop);
   if (maintain) maintain_log(loop);

@@ -1,5 +1,6 @@
 // Makes a node's log durable: one write and one sync for all records that its workers have appended since the last one.
-// There is no timer: the records that are appended during a sync are the next batch.
+// There is no timer: the records that are appended during a sync are the next batch. If they are many, a second
+// thread stages them meanwhile, so that the disk does not wait for checksums and copies.
 //
 // Thread-safe.
 #pragma once
@@ -26,10 +27,10 @@ struct SyncStats {
 class Persister {
  public:
   // Calls `fatal` if the log cannot be written or synced, unless the cause is a full disk.
-  Persister(wal::Wal& wal, env::Executor& log_executor, env::Executor& background, FsyncMode mode,
-            std::function<void(const Status&)> fatal);
+  Persister(wal::Wal& wal, env::Executor& log_executor, env::Executor& staging_executor, env::Executor& background,
+            FsyncMode mode, std::function<void(const Status&)> fatal);
 
-  // `on_durable` runs on `loop` whenever durable() has advanced. All listeners are added before the first kick().
+  // `on_durable` runs on `loop` whenever durable() may have advanced. All listeners are added before the first kick().
   void add_listener(env::Loop& loop, std::function<void()> on_durable);
 
   // Call this after appending to the log. Starts a write and a sync; if there is one in progress, the next one follows
@@ -55,20 +56,24 @@ class Persister {
     env::Loop* loop;
     std::function<void()> on_durable;
   };
+  void stage_if_due(env::Loop& loop);
   void start_cycle(env::Loop& loop);
   void cycle_done(env::Loop& loop);
+  void take_outcome(env::Loop& loop);
   void sync_every_second(env::Loop& loop);
   // REQUIRES: maintaining_.
   void maintain_log(env::Loop& loop);
 
   wal::Wal& wal_;
   env::Executor& log_executor_;
+  env::Executor& staging_executor_;
   env::Executor& background_;
   const FsyncMode mode_;
   const std::function<void(const Status&)> fatal_;
   std::vector<Listener> listeners_;
   std::atomic<bool> stopping_ = false;
   std::atomic<bool> is_stalled_ = false;
+  std::atomic<bool> has_staging_queued_ = false;
   std::atomic<int64_t> cycle_us_ = 0;  // a moving average
 
   mutable std::mutex mutex_;
@@ -79,7 +84,8 @@ class Persister {
   bool ticking_ = false;      // guarded by mutex_: kEverySecond's timer runs
   bool sync_due_ = false;     // guarded by mutex_: the next cycle syncs
 
-  // The outcome of the write and sync in progress. Set by the executor, read when both are done.
+  // The outcome of the write and sync in progress. Set by the executor, and read by the loop that clears has_outcome_.
+  std::atomic<bool> has_outcome_ = false;
   Status write_status_;
   Status sync_status_;
   Status maintain_status_;

@@ -1,4 +1,4 @@
-// Tests the small files of a data directory, and snapshots that are received from peers.
+// Tests the small files of a data directory, snapshots that are received from peers, and the cycles of the log.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -9,7 +9,9 @@
 #include "engine/memory/memory_engine.h"
 #include "engine/snapshot_file.h"
 #include "env/testing/fake_fs.h"
+#include "env/testing/fake_net.h"
 #include "node/storage/identity.h"
+#include "node/storage/persister.h"
 #include "node/storage/replica_list.h"
 #include "node/storage/snapshot_store.h"
 
@@ -267,6 +269,37 @@ TEST(Snapshots, a_newer_one_that_does_not_fit_leaves_nothing_of_the_older) {
   ASSERT_TRUE(open(7, 9).ok());
   EXPECT_EQ(open(8, 2_MiB).status().code(), ErrorCode::kNoSpace);
   EXPECT_EQ(open(9, 9).status().to_string(), "ok");
+}
+
+// --- Persister -------------------------------------------------------------------------------------------------------
+
+struct ExecutorOnLoop final : env::Executor {
+  void submit(env::Loop& reply_to, env::Task write, env::Task sync, env::Task done) override {
+    loop.post(std::move(write));
+    loop.post(std::move(sync));
+    loop.post([&reply_to, done = std::move(done)]() mutable { reply_to.post(std::move(done)); });
+  }
+  env::testing::FakeLoop loop;
+};
+
+TEST(Persister, a_busy_worker_does_not_delay_the_writes_of_another) {
+  env::testing::FakeFs fs;
+  const auto log = wal::Wal::open(fs, "wal", {.store_id = wal::StoreId(7), .segment_bytes = 64_KiB}).value();
+  ExecutorOnLoop disk;
+  env::testing::FakeLoop busy, idle;
+  Persister persister(*log, disk, disk, disk, FsyncMode::kAlways, [](const Status& why) { FAIL() << why.message(); });
+  wal::Lsn known_to_busy, known_to_idle;
+  persister.add_listener(busy, [&] { known_to_busy = persister.durable(); });
+  persister.add_listener(idle, [&] { known_to_idle = persister.durable(); });
+  for (env::Loop* const worker : {&busy, &idle}) {
+    ASSERT_TRUE(log->set_hard_state(GroupId(1), {}).ok());
+    persister.kick(*worker);
+  }
+  for (int cycle = 0; cycle < 2; ++cycle) disk.loop.settle(), idle.settle();
+  EXPECT_EQ(known_to_idle, log->appended_through());
+  busy.settle();
+  EXPECT_EQ(known_to_busy, log->appended_through());
+  EXPECT_EQ(persister.stats().cycles, 2U);
 }
 
 }  // namespace
