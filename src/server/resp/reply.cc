@@ -44,6 +44,7 @@ void Reply::bulk(std::string_view bytes) {
     return;
   }
   header('$', bytes.size());
+  out_.reserve(out_.size() + bytes.size() + 2);  // or the line's end would move the whole value to a larger buffer
   out_.append(bytes);
   out_.append("\r\n");
 }
