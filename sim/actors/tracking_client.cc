@@ -29,7 +29,8 @@ class TrackingClient final : public Actor {
   };
 
   Words draw_tracking() {
-    if (rng_.chance(0.7)) return {"client", "tracking", "on"};
+    if (rng_.chance(0.3)) return {"client", "tracking", "on", "noloop"};
+    if (rng_.chance(0.6)) return {"client", "tracking", "on"};
     return {"client", "tracking", "on", "bcast", "prefix", "w:"};
   }
 
@@ -37,11 +38,23 @@ class TrackingClient final : public Actor {
     if (!rest(Millis(0), Millis(300))) return;
     const std::string key = fmt::format("w:{}", ++steps_ / 4 + rng_.below(2));
     if (rng_.chance(0.5)) return write(key);
+    if (rng_.chance(0.3)) return read_around_write(key);
     // A confirmation is a push, but a refusal is a reply, and would put all later ones out of step.
     const bool subscribes = rng_.chance(0.3) && reader_.send({{"subscribe", "news"}});
     const RespReply reply = reader_.ask({"get", key});
     if (subscribes && is_error(reply)) reader_.hang_up();
     if (!is_error(reply)) cache_[key] = {history::to_text(reply), steps_};
+  }
+
+  // The replies are taken one by one, because an invalidation may lie between two of them.
+  void read_around_write(const std::string& key) {
+    const std::vector<Words> commands = {{"get", key}, {"append", key, "!"}, {"get", key}};
+    if (!reader_.send(commands)) return;
+    for (const Words& command : commands) {
+      const RespReply reply = reader_.receive(1, Millis(5000)).front();
+      if (is_error(reply)) return reader_.hang_up();
+      if (command.front() == "get") cache_[key] = {history::to_text(reply), steps_};
+    }
   }
 
   void write(const std::string& key) {

@@ -335,3 +335,29 @@ def test_the_cache_of_node_redis():
             done = subprocess.run(["node", ROOT / "tests/applications/client_cache.js", str(reader.resp),
                                    str(cluster.leader().resp)], capture_output=True, text=True, timeout=60)
             assert done.returncode == 0 and done.stdout.count("ok ") == 2, done.stdout + done.stderr
+
+
+def test_a_tracked_pipeline_takes_few_commits_and_knows_its_own_writes():
+    keys = [f"k{number}" for number in range(200)]
+    with Cluster(3) as cluster, Gateway(cluster) as gateway:
+        leader = cluster.leader()
+        other = Client(leader.resp)
+        for server in leader, cluster.follower(), gateway:
+            for options, ahead in ("", []), ("NOLOOP", []), ("NOLOOP OPTIN", ["CLIENT CACHING YES"]):
+                client = Client(server.resp, f"CLIENT TRACKING ON {options}", *ahead, "GET marker")
+                before = leader.group()["commit_index"]
+                client.ask(*(line for key in keys for line in (*ahead, f"GET {key}", f"SET {key} 1")))
+                assert leader.group()["commit_index"] - before <= 8, options
+                other.ask("SET k7 2", "INCR marker")
+                assert client.invalidated_before("marker") == (["k7"] if options else sorted(keys)), options
+                client.close()
+
+
+def test_a_pipeline_under_watch_takes_few_commits_and_keeps_the_guard():
+    with Cluster(1) as cluster:
+        node = cluster.leader()
+        client = Client(node.resp)
+        for watched, outcome in ("other", [1]), ("k", None):
+            before = node.group()["commit_index"]
+            assert client.ask(f"WATCH {watched}", *["GET k", "INCR k"] * 200, "MULTI", "INCR done", "EXEC") == outcome
+            assert node.group()["commit_index"] - before <= 8

@@ -231,7 +231,8 @@ bool Session::choose_way(Arguments arguments) {
   if (current_.is_queued) return true;
   // The queued requests will be sent with the settings that the connection has then.
   const bool needs_connection = current_.command != nullptr && current_.command->needs_connection();
-  if (!mixed_.empty() && (touch.effect != Effect::kNone || needs_connection) && !mixed_.make_way())
+  const bool may_change_settings = needs_connection && !current_.command->sets_caching;
+  if (!mixed_.empty() && (touch.effect != Effect::kNone || may_change_settings) && !mixed_.make_way())
     return hold_back(touch), false;
   const bool is_ordered = settings_.cross_group == api::CrossGroup::kOrdered;
   const RequestOrder::Way way =

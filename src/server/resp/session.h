@@ -213,7 +213,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   // Requests under way
   RequestOrder order_;
   ReadPipeline reads_{{*this, context_, info_, settings_, history_, replies_, order_}};
-  MixedPipeline mixed_{{*this, context_, info_, settings_, history_, replies_, order_}, reads_};
+  MixedPipeline mixed_{{*this, context_, info_, settings_, history_, replies_, order_}, reads_, tracking_};
   size_t write_bytes_ = 0;
   bool has_write_runs_ = false;              // the service keeps some; only in take_requests()
   std::map<uint64_t, env::TimerId> sleeps_;  // by slot

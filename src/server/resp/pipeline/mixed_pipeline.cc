@@ -9,6 +9,7 @@
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "base/probe.h"
+#include "server/resp/tracking/tracking.h"
 #include "types/row.h"
 
 namespace flux::server::resp {
@@ -66,7 +67,7 @@ api::WriteReply lost_read() {
 
 // Tracking needs the version of each write, which a run over groups does not tell.
 bool MixedPipeline::takes(const Command* command, Arguments arguments, const Touch& touch, size_t bytes) const {
-  return touch.effect != Effect::kNone && bytes <= kQueuedRequestBytesMax && !parts_.owner.needs_newest() &&
+  return touch.effect != Effect::kNone && bytes <= kQueuedRequestBytesMax && (tracking_ == nullptr || !is_ordered()) &&
          is_one_request(*command, arguments, touch) && parts_.owner.has_version(kVersion3);
 }
 
@@ -366,6 +367,7 @@ void MixedPipeline::on_answer(Run run, api::WriteReply& answer) {
   round_commands_max_ = std::min(round_commands_max_ + round_commands_max_ / 4 + 1, api::kMixedRunCommandsMax);
   parts_.history.seen.note(answer.positions());
   api::WriteReply own{.results = {api::CommandResult()}, .position = answer.position, .stages = answer.stages};
+  if (tracking_ != nullptr) own.parts = answer.parts;
   std::span<api::CommandResult> left = answer.results;
   bool repeats = false;  // after one read, all later ones: they must not show an older state
   for (const uint32_t place : run) {
@@ -375,6 +377,7 @@ void MixedPipeline::on_answer(Run run, api::WriteReply& answer) {
     const bool lacks_result = std::ranges::any_of(results, is_left_out);
     if (queued.kind != Queued::Kind::kRead) {
       own.status = lacks_result ? Status(ErrorCode::kOverloaded, results.front().value) : Status();
+      if (tracking_ != nullptr) own.position.version = answer.position.version - left.size();
       own.results.front() = std::move(results.front());
       remove(queued);
       answer_write(queued.slot, own);
@@ -450,6 +453,7 @@ void MixedPipeline::answer_read(Queued& queued, const api::ReadReply& found) {
 }
 
 void MixedPipeline::answer_write(uint64_t slot, const api::WriteReply& answer) {
+  if (tracking_ != nullptr) tracking_->own_writes().on_answer(slot, answer);
   parts_.replies.write_answer(slot, answer);
   parts_.owner.finish(slot);
 }

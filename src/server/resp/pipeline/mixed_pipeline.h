@@ -7,6 +7,7 @@
 // Owned by the connection.
 #pragma once
 
+#include <memory>
 #include <span>
 #include <string>
 #include <vector>
@@ -16,9 +17,13 @@
 
 namespace flux::server::resp {
 
+class Tracking;
+
 class MixedPipeline {
  public:
-  MixedPipeline(const ReadPipeline::Parts& parts, ReadPipeline& reads) : parts_(parts), reads_(reads) {}
+  // `tracking` is the connection's, and null while that has none.
+  MixedPipeline(const ReadPipeline::Parts& parts, ReadPipeline& reads, const std::unique_ptr<Tracking>& tracking)
+      : parts_(parts), reads_(reads), tracking_(tracking) {}
 
   // Whether a request of so many bytes could wait here. Its handler answers at once, or sends one read or write.
   bool takes(const Command* command, Arguments arguments, const Touch& touch, size_t bytes) const;
@@ -99,6 +104,7 @@ class MixedPipeline {
 
   const ReadPipeline::Parts parts_;
   ReadPipeline& reads_;
+  const std::unique_ptr<Tracking>& tracking_;
   std::vector<Queued> queue_;
   std::string bytes_;
   size_t first_ = 0;             // all earlier places of queue_ are gone

@@ -91,7 +91,7 @@ class Tracking final : private KeyTracker {
   int64_t redirect_id() const { return options_.redirect ? static_cast<int64_t>(options_.redirect->id) : 0; }
 
   // --- Calls of the session
-  // In the turn in which it sends a request to the store.
+  // In the turn in which it queues or sends a request to the store.
   void on_request(uint64_t slot, const Command& command, Arguments arguments);
   // The same for an EXEC, before it runs.
   void on_exec(uint64_t slot, Transaction& transaction);
