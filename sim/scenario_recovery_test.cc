@@ -84,6 +84,20 @@ TEST(Recovery, B22_recover_is_killed_at_every_step) {
   }
 }
 
+TEST(Recovery, a_write_of_several_groups_that_waits_at_its_start_stays_whole) {
+  Nodes nodes(1, 3, with(2, 3, 4));
+  write_keys(nodes);
+  lose(nodes, {0, 1});
+  restart(nodes, 2);
+  std::vector<api::Command> commands;
+  for (const char* const key : {"a", "b", "c", "d"}) commands.push_back(api::Put{.key = key, .value = "v"});
+  const auto reply = nodes.begin_request(2, {.commands = commands, .all_or_nothing = true});
+  ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
+  ASSERT_TRUE(nodes.until([&] { return reply->has_value(); }));
+  const Status& status = (*reply)->status;
+  EXPECT_TRUE(status.ok() || status.code() == ErrorCode::kUnavailable) << status.to_string();
+}
+
 TEST(Recovery, B23_lost_majority_returns) {
   Nodes nodes(1, 3);
   write_keys(nodes);

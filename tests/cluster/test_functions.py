@@ -173,6 +173,15 @@ def test_a_change_holds_everywhere_once_it_is_answered():
         assert all("Function not found" in error_of(client, "FCALL", "f", 0) for client in clients)
 
 
+def test_workers_share_a_long_library_until_it_is_replaced():
+    with Cluster(1, flags=["--workers", "2", "--groups", "2"]) as cluster:
+        call = connect(cluster.nodes[0])
+        for number in 1, 2, 1:
+            code = library(f"redis.call('incr', keys[1]) return {number}") + "\n-- filling" * 1000
+            call("FUNCTION", "LOAD", "REPLACE", code)
+            assert {call("FCALL", "f", 1, f"k{key}") for key in range(20)} == {number}
+
+
 def test_a_repeated_change_waits_like_the_first_one():
     with Cluster(1) as cluster, Gateway(cluster) as gateway, concurrent.futures.ThreadPoolExecutor(2) as threads:
         caller, changers = connect(gateway), [connect(cluster.nodes[0]) for _ in range(2)]

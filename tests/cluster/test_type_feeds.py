@@ -41,3 +41,21 @@ def test_collections_reach_watchers_and_come_back_from_dumps():
         popped = changes(cluster, "history", "list")[-1]
         assert popped["cause"] == "lpop" and popped["elements"] == [{"op": "remove", "index": 0, "value": "a"}], popped
         assert "list (list) remove 0 a" in cluster.ctl("history", "list")
+
+
+def test_a_pipeline_tells_the_same_edits_as_single_commands():
+    commands = [line.format(n=n, m=n % 7).split() for n in range(40) for line in (
+        "RPUSH list {n} " + "v" * 300, "LSET list 0 {n}", "LPOP list", "SADD set {n} {m}", "SREM set {m}",
+        "ZADD zset {n} {m}", "ZINCRBY zset 1 {n}", "ZPOPMIN zset")]
+    with Cluster(1) as cluster:
+        begin_feed(cluster, "default")
+        client = connect(cluster.nodes[0])
+        pipeline = client.pipeline(transaction=False)
+        for name, key, *rest in commands:
+            client.execute_command(name, f"single:{key}", *rest)
+            pipeline.execute_command(name, f"piped:{key}", *rest)
+        pipeline.execute()
+        for key in "list", "set", "zset":
+            single, piped = ([(change["cause"], change.get("elements"))
+                              for change in changes(cluster, "history", f"{way}:{key}")] for way in ("single", "piped"))
+            assert piped == single and len(piped) >= 80, key
