@@ -4,6 +4,7 @@
 // Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <deque>
 #include <memory>
 #include <mutex>
@@ -26,16 +27,21 @@ class CompiledTexts {
   };
 
   // Null if the text is not here.
-  std::shared_ptr<const Compiled> find(std::string_view sha, bool is_library) const {
+  std::shared_ptr<const Compiled> find(std::string_view sha, bool is_library) {
     const std::lock_guard lock(mutex_);
     for (const std::shared_ptr<const Compiled>& each : newest_first_) {
       if (each->sha == sha && each->is_library == is_library) return each;
     }
+    missed_ = std::hash<std::string_view>()(sha);
     return nullptr;
   }
 
+  // Whether this is the last text that find() has missed. An interpreter that still has it should add it again.
+  bool is_missed(std::string_view sha) const { return missed_ == std::hash<std::string_view>()(sha); }
+
   // Does nothing without bytecode.
   void add(Compiled compiled) {
+    if (is_missed(compiled.sha)) missed_ = 0;
     if (compiled.bytecode.empty()) return;
     const std::lock_guard lock(mutex_);
     bytes_ += compiled.bytecode.size();
@@ -48,7 +54,8 @@ class CompiledTexts {
   static constexpr size_t kTextsMax = 64;
   static constexpr size_t kBytesMax = 4_MiB;
 
-  mutable std::mutex mutex_;  // guards the rest
+  std::atomic<size_t> missed_ = 0;  // the hash of a digest
+  std::mutex mutex_;                // guards the rest
   std::deque<std::shared_ptr<const Compiled>> newest_first_;
   size_t bytes_ = 0;
 };

@@ -248,11 +248,11 @@ class Interpreter::State {
 
   // Pushes the compiled script or library, and makes it the first of the cache.
   Status push_script(std::string_view sha, std::string_view text, bool is_library = false) {
+    const bool is_shared = shared_ != nullptr && text.size() >= CompiledTexts::kTextBytesMin;
     if (const auto found = by_sha_.find(sha); found != by_sha_.end()) {
       if (found->second->is_library != is_library) return invalid_argument("A library is no script, nor the reverse");
       scripts_.splice(scripts_.begin(), scripts_, found->second);
     } else {
-      const bool is_shared = shared_ != nullptr && text.size() >= CompiledTexts::kTextBytesMin;
       if (!is_shared || !load_shared(sha, is_library)) {
         if (sha1_hex(text) != sha) return invalid_argument("The text of the script does not have this SHA1 digest");
         FLUX_RETURN_IF_ERROR(is_library ? compile_library(text) : compile_script(text));
@@ -264,6 +264,7 @@ class Interpreter::State {
       text_bytes_ += text.size();
     }
     push_registered(scripts_.front().function);
+    if (is_shared && shared_->is_missed(sha)) shared_->add({std::string(sha), is_library, dump_function(vm_)});
     return {};
   }
 

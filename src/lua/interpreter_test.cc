@@ -251,6 +251,13 @@ TEST_F(LuaTest, a_long_script_is_compiled_once_for_all_interpreters) {
   EXPECT_THAT(reply, HasSubstr("user_script:10002: Attempt to modify a readonly table"));
   EXPECT_EQ(run_hurried(text), reply);
   EXPECT_EQ(run_hurried("while true do end"), "stopped");
+
+  shared->add({.sha = "pushes all others out", .bytecode = std::string(5_MiB, 'x')});
+  Interpreter late(shared);
+  const auto run_late = [&] { return host_.questions = 3, host_.run(late, text); };
+  EXPECT_EQ(run_late(), "stopped");
+  FakeHost().run(patient, text);
+  EXPECT_EQ(run_late(), reply);
 }
 
 TEST_F(LuaTest, a_compiled_library_is_no_script) {
