@@ -343,6 +343,26 @@ TEST(Scenario, writes_behind_one_in_doubt_are_not_forgotten) {
   }
 }
 
+// The followers have no room for the read, and their answers come first.
+TEST(Scenario, a_node_without_a_replica_waits_for_the_reads_of_a_slow_leader) {
+  Nodes nodes(782, 5, [](size_t, node::NodeOptions& options) {
+    options.replication = 3, options.wal_segment_bytes = 8_MiB, options.memory_bytes_max = 32_MiB;
+  });
+  nodes.pass(Millis(2'000));
+  const size_t leader = nodes.wait_leader();
+  size_t stranger = 0;
+  while (nodes.has_replica(stranger)) ++stranger;
+  ASSERT_TRUE(nodes.put(stranger, "k", std::string(1'500'000, 'v')).ok());
+  nodes.world().slow_link(nodes.host_id(leader), nodes.host_id(stranger), Millis(600));
+  const std::vector<api::Command> commands = {api::Look{.key = "k", .query = {.aspect = api::Aspect::kString}},
+                                              api::Put{.key = "k", .value = "w"}};
+  const auto reply =
+      nodes.begin_request(stranger, {.commands = commands, .mixed_run = api::MixedRun{.firm_commands = 1}});
+  ASSERT_TRUE(nodes.until([&] { return reply->has_value(); }));
+  ASSERT_TRUE((*reply)->status.ok()) << (*reply)->status.to_string();
+  EXPECT_GE((*reply)->results.front().value.size(), 1'500'000U);
+}
+
 // The node that answered the reads vanishes, and no connection is reset.
 TEST(Scenario, reads_through_a_node_without_a_replica_survive_a_host_that_vanishes) {
   Nodes nodes(781, 5, [](size_t, node::NodeOptions& options) { options.replication = 3; });

@@ -157,7 +157,8 @@ void RemoteWrites::on_outcomes(NodeId node, Term asked_in, uint64_t last, const 
     const auto sent = sent_.find(number);
     if (!outcomes.ok() || !decoded.ok() || sent == sent_.end()) continue;
     // The replica has not kept a large reply, which may still be on its way from the leader.
-    if (is_indeterminate(reply.status.code()) && !in_doubt_ && told->term == term_) continue;
+    const bool lacks_reads = std::ranges::count(reply.results, ErrorCode::kOverloaded, &api::CommandResult::code) > 0;
+    if ((lacks_reads || is_indeterminate(reply.status.code())) && !in_doubt_ && told->term == term_) continue;
     FLUX_PROBE("a replica tells the outcome of a write whose leader did not answer");
     if (reply.status.ok()) note_served(sent);
     finished.emplace_back(take(sent_, sent), std::move(reply));
