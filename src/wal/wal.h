@@ -11,7 +11,7 @@
 //
 // Errors: the first failed write or sync poisons the log. Every later mutation, write, sync and maintain returns that
 // error. The process should stop, because the state of what was being written is unknown. kNoSpace from write() is the
-// exception: no new segment could be made, nothing was written, and write() may be tried again.
+// exception: no new segment could be made, no sealed record was written, and write() may be tried again.
 #pragma once
 
 #include <cstdint>
@@ -175,7 +175,7 @@ class Wal {
   // --- Durability ----------------------------------------------------------------------------------------------------
   // Closes the pending buffer, so that all mutations so far go into the next write(). Returns the Lsn that covers them.
   virtual Lsn seal() = 0;
-  // Writes the sealed records, with one write call unless a segment ends. Does nothing if there are none.
+  // Writes the headers of staged batches, and then the sealed records, with one write call unless a segment ends.
   virtual Status write() = 0;
   // Does most of the next write() in advance, so that another thread can do it during a sync: writes the pending
   // records as a batch without its header. Recovery ignores them until write() has added that. Does nothing unless

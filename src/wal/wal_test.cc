@@ -377,6 +377,13 @@ TEST_F(WalStagingTest, the_next_cycle_writes_only_the_header) {
   EXPECT_EQ(log(1), "1^1=a*1000 2^1=b*1000 3^1=c*1000");
 }
 
+TEST_F(WalStagingTest, close_syncs_all_staged_batches_and_its_mark) {
+  append(1, 4, 1, {std::string(1000, 'd')});
+  ASSERT_TRUE(wal->stage().ok() && wal->close().ok());
+  EXPECT_EQ(wal->durable_through(), wal->appended_through());
+  EXPECT_TRUE(fs.durable_contents(segment(1)) == fs.contents(segment(1)));
+}
+
 TEST_F(WalStagingTest, damage_in_the_batch_before_is_not_taken_for_a_torn_write) {
   commit();
   rot(1, fs.contents(segment(1)).find("bbbb"));

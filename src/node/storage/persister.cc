@@ -75,7 +75,8 @@ void Persister::start_cycle(env::Loop& loop) {
       },
       [this, &loop, must_sync] {
         sync_began_ = loop.precise_now();
-        sync_status_ = write_status_.ok() && (must_sync || wal_.wants_sync()) ? wal_.sync() : Status();
+        // Also after a write that found no space: the records before it may free a segment.
+        sync_status_ = must_sync || wal_.wants_sync() ? wal_.sync() : Status();
         sync_ended_ = loop.precise_now();
         has_outcome_ = true;
         for (const Listener& listener : listeners_) {

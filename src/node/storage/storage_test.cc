@@ -282,17 +282,45 @@ struct ExecutorOnLoop final : env::Executor {
   env::testing::FakeLoop loop;
 };
 
-TEST(Persister, a_busy_worker_does_not_delay_the_writes_of_another) {
+class PersisterTest : public ::testing::Test {
+ protected:
+  wal::Lsn append(size_t bytes) {
+    const Entry entry{.index = ++last, .term = Term(1), .data = SharedBytes(std::string(bytes, 'x'))};
+    EXPECT_TRUE(log->append(GroupId(1), {&entry, 1}).ok());
+    return log->appended_through();
+  }
+
   env::testing::FakeFs fs;
-  const auto log = wal::Wal::open(fs, "wal", {.store_id = wal::StoreId(7), .segment_bytes = 64_KiB}).value();
+  const std::unique_ptr<wal::Wal> log =
+      wal::Wal::open(fs, "wal", {.store_id = wal::StoreId(7), .segment_bytes = 64_KiB, .spare_segments = 1}).value();
+  Index last;
   ExecutorOnLoop disk;
   env::testing::FakeLoop busy, idle;
-  Persister persister(*log, disk, disk, disk, FsyncMode::kAlways, [](const Status& why) { FAIL() << why.message(); });
+  Persister persister{*log, disk, disk, disk, FsyncMode::kAlways, [](const Status& why) { FAIL() << why.message(); }};
+};
+
+TEST_F(PersisterTest, staged_batches_are_synced_although_later_records_find_no_space) {
+  ASSERT_TRUE(log->maintain().ok());
+  wal::Lsn staged;
+  for (uint64_t batches = 2; batches <= 4; ++batches) {  // the first one is a checkpoint
+    staged = append(1000);
+    persister.kick(busy);
+    disk.loop.settle();
+    EXPECT_EQ(log->stats().batches, batches);
+  }
+  fs.set_free_bytes(0);
+  append(40'000), append(40'000);
+  busy.settle(), disk.loop.settle(), busy.settle();
+  EXPECT_TRUE(persister.is_stalled());
+  EXPECT_EQ(persister.durable(), staged);
+}
+
+TEST_F(PersisterTest, a_busy_worker_does_not_delay_the_writes_of_another) {
   wal::Lsn known_to_busy, known_to_idle;
   persister.add_listener(busy, [&] { known_to_busy = persister.durable(); });
   persister.add_listener(idle, [&] { known_to_idle = persister.durable(); });
   for (env::Loop* const worker : {&busy, &idle}) {
-    ASSERT_TRUE(log->set_hard_state(GroupId(1), {}).ok());
+    append(1);
     persister.kick(*worker);
   }
   for (int cycle = 0; cycle < 2; ++cycle) disk.loop.settle(), idle.settle();

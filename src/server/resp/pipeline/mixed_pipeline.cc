@@ -377,6 +377,7 @@ void MixedPipeline::on_answer(Run run, api::WriteReply& answer) {
     const bool lacks_result = std::ranges::any_of(results, is_left_out);
     if (queued.kind != Queued::Kind::kRead) {
       own.status = lacks_result ? Status(ErrorCode::kOverloaded, results.front().value) : Status();
+      // The answer has the version of the last command, and those of the others precede it without a gap.
       if (tracking_ != nullptr) own.position.version = answer.position.version - left.size();
       own.results.front() = std::move(results.front());
       remove(queued);
