@@ -37,7 +37,6 @@ Status Log::recover_or_create() {
     FLUX_TRY(active_, make_segment(std::min(options_.first_segment_bytes, options_.segment_bytes)));
     live_.push_back(active_);
     room_left_ = active_->bytes - offset_;
-    epoch_ = 1;
     return {};
   }
   next_segment_id_ = files.back().id + 1;
@@ -74,9 +73,8 @@ Status Log::adopt_segments(Recovered& recovered) {
   }
   offset_ = recovered.scan.offset;
   room_left_ = active_->bytes - offset_;
-  next_sequence_ = recovered.scan.next_sequence;
-  durable_sequence_ = next_sequence_ - 1;  // everything that was read was synced before
-  epoch_ = recovered.scan.epoch_max + 1;
+  // Everything that was read was synced before.
+  sequence_ = BatchSequence(recovered.scan.next_sequence, recovered.scan.epoch_max + 1);
   durable_segment_ = recovered.scan.last_segment;
   return {};
 }

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "wal/batch_sequence.h"
 #include "wal/group_log.h"
 #include "wal/recovery.h"
 #include "wal/segment.h"
@@ -101,7 +102,7 @@ class Log final : public Wal {
   void record(GroupLog& log, RecordView record);
   size_t groups_max() const;
 
-  // --- The cycle (log_write.cc). ---
+  // --- The cycle (log_write.cc) ---
   Status write_staged_headers();
   std::vector<PlannedBatch> plan(const std::string& records) const;
   Status ready_segments(size_t count);
@@ -110,7 +111,6 @@ class Log final : public Wal {
   void add_checkpoint(std::string& out, uint32_t flags);
   void add_batch(std::string& out, std::string_view records, uint32_t flags);
   BatchHeader add_batch_without_header(std::string& out, std::string_view records, uint32_t flags);
-  void put_header(BatchHeader header, char* target);
   Status write_out(const std::string& out, uint64_t offset);
   void note_unsynced();
   // These two REQUIRE that mutex_ is held.
@@ -200,13 +200,10 @@ class Log final : public Wal {
   SegmentPtr active_;                              // live_.back()
   absl::btree_map<GroupId, GroupSummary> placed_;  // each group's state after the batches so far
   uint64_t offset_ = kPageBytes;                   // place of the next batch in the live segment
-  uint64_t next_sequence_ = 1;
-  uint32_t epoch_ = 0;
+  BatchSequence sequence_;                         // sync() uses it without the mutex
   std::vector<StagedBatch> staged_;
 
   // Used only by the thread that writes and syncs.
-  uint64_t written_sequence_ = 0;  // of the last batch that has its header
-  uint64_t durable_sequence_ = 0;
   bool marked_ = true;  // nothing was written since the last mark
   std::vector<SegmentPtr> unsynced_;
 };

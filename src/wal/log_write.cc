@@ -93,7 +93,7 @@ Status Log::write_staged_headers() {
   note_unsynced();
   std::string header(kBatchHeaderBytes, '\0');
   for (const StagedBatch& batch : staged_) {
-    put_header(batch.header, header.data());
+    encode_batch_header(sequence_.finish(batch.header), options_.store_id, header.data());
     if (Status written = active_->file->write_at(batch.offset, header); !written.ok())
       return poison(std::move(written));
   }
@@ -186,11 +186,9 @@ Status Log::write_batches(const std::vector<PlannedBatch>& batches) {
     // Every segment begins with a checkpoint, so that older segments can be freed.
     if (offset == kPageBytes) add_checkpoint(out, 0);
     const uint64_t data_offset = offset + out.size();
-    const BatchPlace place{
-        .begin = flight_.begin + batch.begin,
-        .offset = data_offset,
-        .salt = BatchHeader{.segment_id = active_->id, .sequence = next_sequence_, .epoch = epoch_}.salt(
-            options_.store_id)};
+    const BatchPlace place{.begin = flight_.begin + batch.begin,
+                           .offset = data_offset,
+                           .salt = sequence_.peek(active_->id).salt(options_.store_id)};
     add_batch(out, records.substr(batch.begin, batch.end - batch.begin), 0);
     note_unsynced();
     FLUX_RETURN_IF_ERROR(write_out(out, offset));
@@ -214,22 +212,14 @@ void Log::add_checkpoint(std::string& out, uint32_t flags) {
 void Log::add_batch(std::string& out, std::string_view records, uint32_t flags) {
   const size_t start = out.size();
   const BatchHeader header = add_batch_without_header(out, records, flags);
-  put_header(header, &out[start]);
-}
-
-void Log::put_header(BatchHeader header, char* target) {
-  header.durable_through = durable_sequence_;
-  encode_batch_header(header, options_.store_id, target);
-  written_sequence_ = header.sequence;
+  encode_batch_header(sequence_.finish(header), options_.store_id, &out[start]);
 }
 
 // Appends a batch with these records and with zeros for its header, and updates placed_.
 BatchHeader Log::add_batch_without_header(std::string& out, std::string_view records, uint32_t flags) {
-  BatchHeader header{.segment_id = active_->id,
-                     .sequence = next_sequence_++,
-                     .epoch = epoch_,
-                     .records_bytes = static_cast<uint32_t>(records.size()),
-                     .flags = flags};
+  BatchHeader header = sequence_.take(active_->id);
+  header.records_bytes = static_cast<uint32_t>(records.size());
+  header.flags = flags;
   const uint32_t salt = header.salt(options_.store_id);
   const size_t start = out.size();
   out.reserve(start + header.batch_bytes());
@@ -280,7 +270,7 @@ Status Log::sync() {
   for (const SegmentPtr& segment : unsynced_) {
     if (Status synced = segment->file->sync(); !synced.ok()) return poison(std::move(synced));
   }
-  durable_sequence_ = written_sequence_;
+  sequence_.note_synced();
   const std::lock_guard lock(mutex_);
   durable_ = written_through();
   durable_segment_ = unsynced_.back()->id;
