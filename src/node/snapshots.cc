@@ -62,10 +62,17 @@ void Snapshots::take(Replica& replica, Done done, LogLength log) {
   save->snapshot = replica.engine().snapshot();
   const raft::SnapshotMeta& meta = *present;
   log::info("group {}: taking a snapshot at {}", replica.id(), meta.last);
+  // The reserve has room for one more snapshot, and that of another group may be next in the queue.
+  const bool lacks_room =
+      parts_.shared.disk.is_watched() && (parts_.shared.admission.is_disk_short() || parts_.shared.wal.must_shrink());
   parts_.shared.world.background.submit(
       parts_.loop,
       [this, save, meta, id = replica.id()] { save->saved = parts_.shared.snapshots.save(id, *save->snapshot, meta); },
-      [save] { save->snapshot.reset(); },
+      [this, save, lacks_room, id = replica.id()] {
+        save->snapshot.reset();
+        // After an error, the DiskKeeper tries again and reports it.
+        if (lacks_room && save->saved.ok()) static_cast<void>(parts_.shared.snapshots.drop_fallback(id).ok());
+      },
       lifetime_.guard([this, save, id = replica.id(), log, done = std::move(done)]() mutable {
         end_saving(id, save->saved.status());
         if (!save->saved.ok()) {
