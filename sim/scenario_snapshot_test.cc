@@ -640,6 +640,7 @@ TEST(Scenario, the_log_grows_with_the_state) {
   // The log must not take the space that the next snapshot needs.
   const auto free_bytes = [&](uint64_t bytes) {
     nodes.fs(only).set_free_bytes(bytes);
+    nodes.fs(only).report_free_bytes(bytes);  // also after the node has dropped its older snapshot
     nodes.kill(only);
     ASSERT_TRUE(nodes.start(only).ok());
     nodes.wait_leader();
