@@ -3,6 +3,8 @@
 // Threads: note_synced() may run beside peek() and take(). All other calls exclude each other.
 #pragma once
 
+#include <utility>
+
 #include "wal/wal_format.h"
 
 namespace flux::wal {
@@ -23,11 +25,14 @@ class BatchSequence {
     header.durable_through = durable_;
     return header;
   }
+  // Returns true once: the caller must then make a header durable, which shows the epoch to the next start.
+  bool claim_epoch() { return !std::exchange(is_epoch_claimed_, true); }
   // All batches with finished headers are durable.
   void note_synced() { durable_ = finished_; }
 
  private:
   uint32_t epoch_ = 1;
+  bool is_epoch_claimed_ = false;
   uint64_t next_ = 1;
   uint64_t finished_ = 0;
   uint64_t durable_ = 0;

@@ -52,7 +52,7 @@ void Log::end_flight() {
 
 // Sealed records must be written first. Without a spare, the padding of further batches would use up last_room().
 bool Log::may_stage() const {
-  // Until a header with this epoch is durable, the next start would take the same epoch, and so the same salts.
+  // The first write of an epoch needs its header.
   if (durable_through() == Lsn()) return false;
   const uint64_t bytes = pending_.bytes.size();
   return bytes >= options_.segment_bytes / kStagedBatchesInSegment && sealed_.bytes.empty() && !spares_.empty() &&
@@ -248,6 +248,15 @@ Status Log::write_out(const std::string& out, uint64_t offset) {
   const SegmentPtr& segment = active_;
   FLUX_CHECK(offset % kPageBytes == 0);
   FLUX_CHECK(offset + out.size() <= segment->bytes);
+  // If records outlived all headers of their epoch, the next start would take the same epoch and so the same salts.
+  // These records could then fill the gaps of a torn batch.
+  if (sequence_.claim_epoch()) {
+    std::string page = out.substr(0, kBatchHeaderBytes);
+    page.resize(kPageBytes);
+    Status status = segment->file->write_at(offset, page);
+    if (status.ok()) status = segment->file->sync();
+    if (!status.ok()) return poison(std::move(status));
+  }
   if (Status written = segment->file->write_at(offset, out); !written.ok()) return poison(std::move(written));
   offset_ = offset + out.size();
   const std::lock_guard lock(mutex_);

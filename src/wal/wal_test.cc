@@ -343,6 +343,26 @@ TEST_F(WalTest, dump_shows_what_is_there) {
   EXPECT_NE(text.find("entry 2^2"), std::string::npos) << text;
 }
 
+class WalEpochTest : public WalFixture {};
+
+TEST_F(WalEpochTest, the_torn_writes_of_two_starts_never_make_one_batch) {
+  // The first record ends with the sector of the header.
+  const size_t bytes = FakeFs::kSectorBytes - kBatchHeaderBytes - kRecordHeaderBytes;
+  for (uint64_t seed = 0; seed < 200; ++seed) {
+    wal.reset(), fs.format(), open();
+    vote(1, 2, 1), commit(), reopen();
+    for (const uint64_t term : {1u, 2u}) {
+      append(1, 1, term, std::vector<std::string>(2, std::string(bytes, 'a')));
+      wal->seal();
+      ASSERT_TRUE(wal->write().ok());
+      reopen({.seed = 2 * seed + term, .sector_kept = 0.5, .size_kept = 1});
+    }
+    const std::string found = log(1);
+    ASSERT_TRUE(found.empty() || found == "1^1=a*408 2^1=a*408" || found == "1^2=a*408 2^2=a*408") << found;
+    ASSERT_EQ(damage(1), "");
+  }
+}
+
 class WalStagingTest : public WalFixture {
  protected:
   // Entry 2 is written, and entry 3 is staged during its sync.
