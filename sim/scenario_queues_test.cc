@@ -138,6 +138,23 @@ TEST(ScenarioQueues, a_flood_of_removals_does_not_wait_for_a_silent_waiter) {
   EXPECT_TRUE(nodes.until([&] { return answers.size() == 3'000; }, Millis(100)));
 }
 
+TEST(ScenarioQueues, a_waiter_gets_its_first_key_although_that_group_is_slow) {
+  Nodes nodes(409, 3, with(2, 3, 4));
+  balance(nodes, "off");
+  std::string high = "high", low = "low";
+  while (nodes.cluster_state(0)->routes->group_of(high) != kOne) high += '.';
+  while (nodes.cluster_state(0)->routes->group_of(low) != kTwo) low += '.';
+  nodes.make_leader(0, kOne);
+  nodes.make_leader(1, kTwo);
+  Blocked waiter(nodes, 2, {"blpop", high, low, "0"}, 1);
+  nodes.pass(Millis(100));
+  nodes.world().slow_link(nodes.host_id(0), nodes.host_id(2), Millis(200));
+  ask_queue(nodes, 0, {"rpush", high, "h"});
+  ask_queue(nodes, 1, {"rpush", low, "l"});
+  ASSERT_TRUE(nodes.until([&] { return waiter.outcome.has_value(); }, Millis(1'000)));
+  EXPECT_EQ(leaves_of(waiter.outcome->answer), (Line{high, "h"}));
+}
+
 TEST(ScenarioQueues, an_element_goes_back_if_its_client_leaves_during_the_pop) {
   Nodes nodes(403, 3);
   const size_t leader = nodes.wait_leader();

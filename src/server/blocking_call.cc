@@ -13,8 +13,6 @@ namespace flux::server {
 namespace {
 
 constexpr Micros kOutagePause = Millis(100);
-// How long a client with an offer waits for its other groups. Less than an offer lasts.
-constexpr Micros kOtherGroupsPatience = Millis(100);
 constexpr Micros kPollPause = Millis(250);
 constexpr size_t kPollsRememberedMax = 64;
 constexpr Millis kBlockedMax = std::chrono::hours(24 * 365 * 100);
@@ -75,7 +73,7 @@ void BlockingCall::ask(Step step) {
   state_ = State::kAsking;
   step_ = step;
   ++round_;
-  has_offer_ = false;
+  key_to_beat_.reset();
   pause_.cancel();
   unanswered_ = parts_.size();
   for (size_t i = 0; i < parts_.size(); ++i) send(step, i);
@@ -146,7 +144,7 @@ Status BlockingCall::take_offer(Part& part, const api::ReadReply& reply) {
 void BlockingCall::on_offer(size_t place, const api::ReadReply& reply) {
   Part& part = parts_[place];
   const Status status = take_offer(part, reply);
-  if (has_offer_) return --unanswered_ == 0 ? run() : void();
+  if (key_to_beat_) return --unanswered_ == 0 ? look_at_other_parts() : void();
   if (status.code() == ErrorCode::kCrossShard && part.keys.size() > 1) {
     for (const size_t key : part.keys) groups_[key] = kNoGroup;
     is_split_ = true;
@@ -160,22 +158,25 @@ void BlockingCall::on_offer(size_t place, const api::ReadReply& reply) {
   if (!status.ok()) return end({.status = status});
   if (step_ == Step::kWait) return part.offered ? look_at_other_parts() : send(Step::kWait, place);
   if (--unanswered_ != 0) return;
-  std::ranges::any_of(parts_, [](const Part& each) { return each.offered.has_value(); }) ? run() : on_nothing();
+  std::ranges::any_of(parts_, [](const Part& each) { return each.offered.has_value(); }) ? look_at_other_parts()
+                                                                                         : on_nothing();
 }
 
-// One transaction may have filled keys of several groups. The client prefers the first key, or takes from all.
+// One transaction may have filled keys of several groups. The client prefers the first key, or takes from all. Only a
+// read that begins after the offer is sure to see that transaction. A group that cannot answer has nothing.
 void BlockingCall::look_at_other_parts() {
-  const auto offered = std::ranges::find_if(parts_, [](const Part& each) { return each.offered.has_value(); });
+  size_t best = SIZE_MAX;
+  for (const Part& each : parts_) best = std::min(best, each.offered.value_or(SIZE_MAX));
   const auto matters = [&](const Part& each) {
-    return &each != &*offered && (parsed_.blocking->arguments_for || each.keys.front() < *offered->offered);
+    return parsed_.blocking->arguments_for ? !each.offered : each.offered != best && each.keys.front() < best;
   };
   unanswered_ = static_cast<size_t>(std::ranges::count_if(parts_, matters));
-  if (unanswered_ == 0) return run();
+  if (unanswered_ == 0 || key_to_beat_ == best) return run();
   FLUX_PROBE("a blocked client with an offer looks at its other groups");
   ++round_;
-  has_offer_ = true;
+  key_to_beat_ = best;
   step_ = Step::kEnd;
-  pause_.start(kOtherGroupsPatience, [this] { run(); });
+  pause_.cancel();
   for (size_t i = 0; i < parts_.size(); ++i) {
     if (matters(parts_[i])) send(Step::kEnd, i);
   }
@@ -280,7 +281,7 @@ void BlockingCall::on_result(Outcome outcome) {
     // The element is still there, so the next offer would come at once, and so might the next refusal.
     state_ = State::kAsking;
     step_ = Step::kWait;
-    has_offer_ = false;
+    key_to_beat_.reset();
     ++round_;
     return pause_.start(kOutagePause, [this] { ask(Step::kWait); });
   }

@@ -69,7 +69,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   void make_parts();
   // Gives up the places and offers of the part.
   void leave(Part& part);
-  // After an offer has ended the wait in one part.
+  // Runs the command after that. REQUIRES: a part has an offer.
   void look_at_other_parts();
   // `is_joint`: a command that takes from all ready keys may span groups.
   void run(bool is_joint = true);
@@ -100,7 +100,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   Step step_ = Step::kBegin;
   uint64_t round_ = 0;
   size_t unanswered_ = 0;
-  bool has_offer_ = false;  // it only looks whether other parts have something, too
+  std::optional<size_t> key_to_beat_;  // has an offer; the question only looks whether other parts have something, too
   env::ScopedTimer timeout_{loop_};
   env::ScopedTimer pause_{loop_};
 };

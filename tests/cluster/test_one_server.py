@@ -300,6 +300,17 @@ def test_a_waiter_for_several_groups_is_served_as_by_one():
             assert [len(entries) for _, entries in worker(*read)] == [10]
 
 
+def test_a_pop_that_begins_during_a_transaction_prefers_its_first_key():
+    with Cluster(3, flags=["--groups", "3"]) as cluster:
+        producer, workers = connect(cluster.nodes[0]), [Wire(node) for node in cluster.nodes]
+        for number in range(400):
+            worker, keys = workers[number % 3], [f"{name}{number % 13}" for name in ("high", "middle", "low")]
+            worker.send("BRPOP", *keys, 0)
+            producer.pipeline().lpush(keys[2], "l").lpush(keys[1], "m").lpush(keys[0], "h").execute()
+            assert worker.read() == [keys[0], "h"]
+            assert producer.delete(*keys) == 2
+
+
 def test_a_consumer_that_waits_in_vain_is_seen():
     with Cluster(1, flags=["--groups", "3"]) as cluster:
         client, streams = connect(cluster.nodes[0]), dict.fromkeys("abcd", ">")
