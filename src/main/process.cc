@@ -72,7 +72,9 @@ void add_process_metrics(std::vector<prometheus::MetricFamily>& families, const 
   builder.gauge("fluxkv_wal_segments", "Segments with entries that are still needed.", number(node.wal.segments_live));
   builder.gauge("fluxkv_wal_full", "1 while the log's disk has no space and writes are refused.",
                 node.log_full ? 1 : 0);
-  builder.summary_seconds("fluxkv_wal_write_seconds", "Time to write one batch to the log.", node.sync.write_us);
+  builder.summary_seconds("fluxkv_wal_write_seconds",
+                          "Time to write one batch to the log, without what was written during the sync before.",
+                          node.sync.write_us);
   builder.summary_seconds("fluxkv_wal_sync_seconds", "Time to sync the log.", node.sync.sync_us);
   builder.histogram_seconds("fluxkv_wal_sync_duration_seconds", "Time to sync the log.", node.sync.sync_us);
   builder.gauge("fluxkv_resp_connections", "Open RESP connections.", number(resp.connections));
