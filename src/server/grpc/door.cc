@@ -25,9 +25,12 @@ class Guard final : public rpc::Guard {
     const std::shared_ptr<User> user = user_of(header, call->peer_name());
     context->principal = {user, &user->principal};
     if (is_open_to_all(call->path())) return done({});
-    user->waiting.push_back(std::move(done));
-    if (user->waiting.size() > 1) return;  // the answer is for all
-    user->principal.log_in(header, [user](const Status& status) { decide(*user, status); });
+    if (const auto waiting = user->waiting.lock()) return waiting->push_back(std::move(done));  // the answer is for all
+    const auto waiting = std::make_shared<std::vector<Done>>();
+    waiting->push_back(std::move(done));
+    user->waiting = waiting;
+    user->principal.log_in(header,
+                           [user, waiting](const Status& status) { decide(*user, std::move(*waiting), status); });
   }
 
   void ended(const rpc::Call& call, rpc::Code code) override {
@@ -45,15 +48,17 @@ class Guard final : public rpc::Guard {
   struct User {
     User(access::Principal who, uint64_t newest) : principal(std::move(who)), version(newest) {}
     access::Principal principal;
-    const uint64_t version;     // of the users, when this one logged in
-    std::vector<Done> waiting;  // for the answer to a login
+    const uint64_t version;  // of the users, when this one logged in
+    // The calls that wait for a login. They own their user, so the login owns them.
+    std::weak_ptr<std::vector<Done>> waiting;
   };
 
-  static void decide(User& user, Status status) {
+  static void decide(User& user, std::vector<Done> waiting, Status status) {
+    user.waiting.reset();
     static const acl::CommandId kPing = acl::find_command("ping");
     // Without a login, strangers are refused before their messages are read.
     if (status.ok() && user.principal.account() == nullptr) status = user.principal.check({.command = kPing});
-    for (Done& done : std::exchange(user.waiting, {})) done(status.ok() ? rpc::CallStatus() : call_status(status));
+    for (Done& done : waiting) done(status.ok() ? rpc::CallStatus() : call_status(status));
   }
 
   access::Principal make_principal(std::string_view peer_name) const {
