@@ -202,8 +202,11 @@ def test_kill_everything_at_once_rocksdb():
 def test_kill_everything_while_the_log_is_cut_rocksdb():
     """After a restart the log begins in the middle, and the engine must have all that was before."""
     def cut_then_kill_all(cluster, number):
-        first = cluster.nodes[0].group()["first_index"]
-        wait_for("a shorter log", lambda: cluster.nodes[0].group()["first_index"] > first, 60)
+        def first_index():
+            return wait_for("the status of the first node", cluster.nodes[0].group)["first_index"]
+
+        first = first_index()
+        wait_for("a shorter log", lambda: first_index() > first, 60)
         kill_all(cluster, number)
 
     run_with_kills("rocksdb", 3, cut_then_kill_all, ["--snapshot-log-bytes", "1MiB"], "x" * 2000)
