@@ -58,7 +58,7 @@ if(FLUX_TESTS)
     DEPS sim
     LABEL sim)
   flux_test(scenario_transactions
-    SOURCES scenario.cc scenario_eviction_test.cc scenario_shards.cc scenario_transactions_test.cc
+    SOURCES scenario.cc scenario_eviction_test.cc scenario_quotas_test.cc scenario_shards.cc scenario_transactions_test.cc
     DEPS sim
     LABEL sim)
   flux_test(scenario_scale

@@ -480,7 +480,7 @@ std::string describe_seed(const TrialOptions& options) {
       draws.workload.session_clients, node.limits.sessions_max, node.limits.session_window,
       node.read_consistency == api::Consistency::kLease ? fmt::format("leases (drift {} ppm)", node.clock_drift_ppm_max)
                                                         : std::string("linearizable reads"),
-      node.wal_segment_bytes / 1024, node.snapshot_log_bytes, node.election_timeout_min.count() / 1000,
+      node.wal_segment_bytes / 1024, node.snapshot_log_bytes.get(), node.election_timeout_min.count() / 1000,
       draws.features.to_text(), draws.plan.to_text());
 }
 

@@ -1,4 +1,4 @@
-// Written by ./x reference from the descriptions in src/admin/views.cc. Do not edit.
+// Written by ./x reference from the descriptions in src/admin. Do not edit.
 
 export interface Finding {
   kind: string;
@@ -249,4 +249,71 @@ export interface Backup {
 export interface Backups {
   backups: Backup[];
   restoring: string | null;
+}
+
+export interface AuditEvent {
+  time: string;
+  time_ms: number;
+  node: string;
+  user: string;
+  address: string;
+  door: string;
+  action: string;
+  details: string;
+  outcome: string;
+  count: number;
+}
+
+export interface AuditStream {
+  events: AuditEvent[];
+  missing_nodes: string[];
+}
+
+export interface SettingState {
+  name: string;
+  value: string;
+  source: string;
+  changes: string;
+  note: string;
+  nodes: string[];
+  differs: boolean;
+}
+
+export interface SettingList {
+  settings: SettingState[];
+  missing_nodes: string[];
+}
+
+export interface QuotaUse {
+  keyspace: string;
+  bytes: number;
+  bytes_max: number;
+  keys: number;
+  keys_max: number;
+  rate: number;
+  rate_max: number;
+  complete: boolean;
+  evicts: boolean;
+  full: boolean;
+}
+
+export interface QuotaList {
+  quotas: QuotaUse[];
+}
+
+export interface BusyKey {
+  keyspace: string;
+  key: string;
+  requests_per_second: number;
+}
+
+export interface BusyKeyList {
+  keys: BusyKey[];
+  missing_nodes: string[];
+}
+
+export interface StopAnswer {
+  can_stop: boolean;
+  waits_for: string[];
+  pauses: string[];
 }

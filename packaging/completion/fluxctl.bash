@@ -4,9 +4,9 @@
 _fluxctl() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxctl']='status transfer-leader health doctor slow txn node group keyspace config shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup import export get put del scan index watch history stream wal cert bench verify chaos'
+    ['fluxctl']='status transfer-leader health doctor slow txn node group keyspace config audit user setting quota debug shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup import export get put del scan index watch history stream wal cert bench verify chaos'
     ['fluxctl txn']='list'
-    ['fluxctl node']='list add role drain remove replace undrain'
+    ['fluxctl node']='list add role drain remove replace can-stop undrain'
     ['fluxctl node role']='voter standby reader'
     ['fluxctl group']='list add auto remove'
     ['fluxctl group auto']='on off'
@@ -14,6 +14,11 @@ _fluxctl() {
     ['fluxctl keyspace eviction']='noeviction allkeys-lru allkeys-lfu allkeys-random volatile-lru volatile-lfu volatile-random volatile-ttl'
     ['fluxctl keyspace feed']='on off'
     ['fluxctl config']='show history'
+    ['fluxctl user']='list create change remove test'
+    ['fluxctl setting']='list set reset'
+    ['fluxctl quota']='list set'
+    ['fluxctl debug']='bundle busy-keys'
+    ['fluxctl debug bundle']='/'
     ['fluxctl shard']='list hot move split merge'
     ['fluxctl plan']='list show pause resume cancel limits'
     ['fluxctl balance']='off shards load'
@@ -40,7 +45,7 @@ _fluxctl() {
     ['fluxctl']='--version'
     ['fluxctl status']=''
     ['fluxctl transfer-leader']='--to --group'
-    ['fluxctl health']='--without --wait'
+    ['fluxctl health']=''
     ['fluxctl doctor']=''
     ['fluxctl slow']='--count'
     ['fluxctl txn']=''
@@ -52,6 +57,7 @@ _fluxctl() {
     ['fluxctl node drain']='--expect --yes --wait'
     ['fluxctl node remove']='--expect --yes'
     ['fluxctl node replace']='--expect --yes --wait'
+    ['fluxctl node can-stop']='--wait --allow-pause'
     ['fluxctl node undrain']='--expect'
     ['fluxctl group']=''
     ['fluxctl group list']=''
@@ -68,6 +74,23 @@ _fluxctl() {
     ['fluxctl config']=''
     ['fluxctl config show']=''
     ['fluxctl config history']='--last'
+    ['fluxctl audit']='--count'
+    ['fluxctl user']=''
+    ['fluxctl user list']=''
+    ['fluxctl user create']='--new-password-file --token'
+    ['fluxctl user change']='--new-password-file --token'
+    ['fluxctl user remove']=''
+    ['fluxctl user test']=''
+    ['fluxctl setting']=''
+    ['fluxctl setting list']='--all'
+    ['fluxctl setting set']='--expect --node'
+    ['fluxctl setting reset']='--expect --node'
+    ['fluxctl quota']=''
+    ['fluxctl quota list']=''
+    ['fluxctl quota set']='--expect --bytes --keys --rate'
+    ['fluxctl debug']=''
+    ['fluxctl debug bundle']=''
+    ['fluxctl debug busy-keys']=''
     ['fluxctl shard']=''
     ['fluxctl shard list']='--keyspace --group'
     ['fluxctl shard hot']='--top'
@@ -143,6 +166,7 @@ _fluxctl() {
   # The flags that take a value: its choices, / for a path, or nothing.
   local -A values=(
     ['fluxctl --endpoints']=''
+    ['fluxctl --connect']=''
     ['fluxctl --resp']=''
     ['fluxctl --user']=''
     ['fluxctl --password-file']='/'
@@ -154,7 +178,6 @@ _fluxctl() {
     ['fluxctl --tls-key']='/'
     ['fluxctl transfer-leader --to']=''
     ['fluxctl transfer-leader --group']=''
-    ['fluxctl health --without']=''
     ['fluxctl slow --count']=''
     ['fluxctl node add --expect']=''
     ['fluxctl node add --cores']=''
@@ -183,6 +206,17 @@ _fluxctl() {
     ['fluxctl keyspace feed --bytes']=''
     ['fluxctl keyspace feed --hours']=''
     ['fluxctl config history --last']=''
+    ['fluxctl audit --count']=''
+    ['fluxctl user create --new-password-file']='/'
+    ['fluxctl user change --new-password-file']='/'
+    ['fluxctl setting set --expect']=''
+    ['fluxctl setting set --node']=''
+    ['fluxctl setting reset --expect']=''
+    ['fluxctl setting reset --node']=''
+    ['fluxctl quota set --expect']=''
+    ['fluxctl quota set --bytes']=''
+    ['fluxctl quota set --keys']=''
+    ['fluxctl quota set --rate']=''
     ['fluxctl shard list --keyspace']=''
     ['fluxctl shard list --group']=''
     ['fluxctl shard hot --top']=''
@@ -316,7 +350,7 @@ _fluxctl() {
     words=${values[$flag]}
     current=${current#=}
   elif [[ $current == -* ]]; then
-    words="${flags[$command]} --help --endpoints --resp --user --password-file --output --timeout --tls-ca --tls-cert --tls-key"
+    words="${flags[$command]} --help --connect --resp --user --password-file --output --timeout --tls-ca --tls-cert --tls-key"
   else
     words=${operands[$command]-}
   fi

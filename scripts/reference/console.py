@@ -3,8 +3,9 @@ import json
 from typing import Any
 
 # The answers that the console reads.
-PATHS = ("findings", "samples", "load", "slow", "replication", "backups")
-HEAD = "// Written by ./x reference from the descriptions in src/admin/views.cc. Do not edit.\n"
+PATHS = ("findings", "samples", "load", "slow", "replication", "backups", "audit", "settings", "quotas", "busy-keys",
+         "can-stop")
+HEAD = "// Written by ./x reference from the descriptions in src/admin. Do not edit.\n"
 PLAIN_TYPES = {"boolean": "boolean", "integer": "number", "null": "null", "string": "string"}
 LINE_MAX = 120
 

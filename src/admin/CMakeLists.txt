@@ -1,5 +1,6 @@
 flux_library(admin
   SOURCES changes.cc fields.cc views.cc
+    operations.cc
   DEPS api env base
   USES Boost::json)
 

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/text.h"
+#include "base/values.h"
 #include "env/net.h"
 
 namespace flux::admin {
@@ -109,6 +111,26 @@ void describe_request(api::SetEviction& set, Fields& io) {
   const Result<api::EvictionPolicy> policy = api::parse_eviction_policy(name);
   if (!policy.ok()) return io.refuse("\"policy\": " + policy.status().message());
   set.policy = *policy;
+}
+
+void describe_request(api::SetQuota& set, Fields& io) {
+  io.required("keyspace", set.keyspace, "Name of the keyspace");
+  io.optional("bytes", set.bytes, "Size of its keys and values, for one copy; 0: no limit");
+  io.optional("keys", set.keys, "Number of its keys; 0: no limit");
+  io.optional("rate", set.rate, "Requests a second, at all nodes together; 0: no limit");
+  if (!set.bytes && !set.keys && !set.rate) io.refuse(R"(give at least one of "bytes", "keys", "rate")");
+}
+
+void describe_setting(std::string& name, NodeId& node, Fields& io) {
+  io.required("name", name, "The flag of 'fluxkv server', without its dashes");
+  io.optional("node", node, "Only for this node");
+  name = lower(trimmed(name));
+  std::ranges::replace(name, '_', '-');
+}
+void describe_request(api::ResetSetting& reset, Fields& io) { describe_setting(reset.name, reset.node, io); }
+void describe_request(api::SetSetting& set, Fields& io) {
+  describe_setting(set.name, set.node, io);
+  io.required("value", set.value, "As that flag takes it", {.may_be_empty = true});
 }
 
 void describe_request(api::Rebalance&, Fields&) {}
@@ -223,6 +245,9 @@ std::span<const Change> changes() {
       {api::SetFeed{.keyspace = {}, .limits = api::FeedLimits()}, "keyspace/feed",
        "Keep the recent changes of a keyspace, for those who watch it"},
       {api::SetEviction(), "keyspace/eviction", "Set which keys a keyspace gives up when memory is short"},
+      {api::SetQuota(), "quota/set", "Limit the size of a keyspace, or its requests", "The quota is set."},
+      {api::SetSetting(), "setting/set", "Store a setting in the cluster, for all nodes or one", "Stored."},
+      {api::ResetSetting(), "setting/reset", "Remove a stored setting", "No such value is stored any more."},
       {api::Rebalance(), "rebalance", "Plan the moves that spread shards and replicas evenly", "Rebalancing.", kPlan},
       {api::SetBalance(), "balance", "Set what the cluster balances by itself", "Balance is {mode}."},
       {api::SetLimits(), "plan/limits", "Change how much plans may do at once"},
@@ -270,7 +295,7 @@ json::object body_of(const api::ClusterChange& change) {
 json::object body_schema(const Change& change) {
   json::object schema = plain_schema(change);
   schema["additionalProperties"] = false;
-  const json::array means_absent{0, "", json::array(), kNoGroup.value()};
+  const json::array means_absent{nullptr, 0, "", json::array(), kNoGroup.value()};
   for (const auto& field : defaults_of(change)) {
     if (std::ranges::count(means_absent, field.value()) > 0) continue;
     schema["properties"].get_object()[field.key()].get_object()["default"] = field.value();

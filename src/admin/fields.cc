@@ -125,7 +125,7 @@ void Fields::convert(json::value& place, std::string& member, const Rule& rule) 
     return complain(element_ ? fmt::format(": element {} is not a string", *element_) : " is not a string");
   }
   // The empty prefix is a valid element of a list of keys.
-  if (mode_ == Mode::kReadRequest && place.get_string().empty() && !(element_ && rule.is_key)) {
+  if (mode_ == Mode::kReadRequest && place.get_string().empty() && !(element_ && rule.is_key) && !rule.may_be_empty) {
     return complain(element_ ? ": every element must be a string that is not empty" : " is empty");
   }
   member = place.get_string();

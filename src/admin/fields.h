@@ -34,6 +34,7 @@ struct Rule {
   uint64_t low = 0;                          // the smallest number
   std::vector<std::string_view> words = {};  // empty: any text
   bool is_key = false;                       // bytes in the notation of api/key_text.h
+  bool may_be_empty = false;
 };
 
 class Fields {

@@ -131,8 +131,8 @@ struct GetState {
   static void fields(auto&, auto&) {}
 };
 
-// Proposes an encoded ctrl::NoteRestore, EndRestore, NoteImport, EndImport, SetFeed, SetEviction or CreateIndex. The
-// node sets the time. Answers when all groups know whether to refuse clients.
+// Proposes an encoded ctrl::NoteRestore, EndRestore, NoteImport, EndImport, SetFeed, SetEviction, SetQuota or
+// CreateIndex. The node sets the time. Answers when all groups know whether to refuse clients.
 struct SubmitCommand {
   std::string command;
   static void fields(auto& self, auto& io) { io(self.command); }

@@ -63,6 +63,52 @@ struct NodeRecord {
   }
 };
 
+// The limits of a keyspace (docs/design/0040-quotas.md). 0: none.
+struct KeyspaceQuota {
+  uint64_t bytes = 0;
+  uint64_t keys = 0;
+  uint64_t rate = 0;  // requests a second
+  static void fields(auto& self, auto& io) { io(self.bytes, self.keys, self.rate); }
+  bool operator==(const KeyspaceQuota&) const = default;
+};
+struct QuotaUse {
+  std::string keyspace;
+  KeyspaceQuota limit;
+  KeyspaceQuota used;
+  bool is_complete = false;  // every group has reported, so `used` is more than a lower bound
+  bool evicts = false;       // the keyspace gives up keys instead of refusing writes
+  bool is_full() const {
+    return (limit.bytes != 0 && used.bytes >= limit.bytes) || (limit.keys != 0 && used.keys >= limit.keys);
+  }
+};
+
+// The settings that the cluster keeps for its nodes. Only the programs know what they mean.
+struct StoredSettings {
+  struct Value {
+    std::string text;
+    uint64_t revision = 0;  // that stored it
+    static void fields(auto& self, auto& io) { io(self.text, self.revision); }
+    bool operator==(const Value&) const = default;
+  };
+  using Values = std::map<std::string, Value>;  // by the name of the flag
+  uint64_t revision = 0;                        // the number of changes so far
+  std::map<NodeId, Values> of;                  // kNobody: of all nodes
+  // No text: removes the value.
+  void change(NodeId node, const std::string& name, const std::optional<std::string>& text) {
+    of[node][name] = {.text = text.value_or(""), .revision = ++revision};
+    if (!text) of[node].erase(name);
+    if (of[node].empty()) of.erase(node);
+  }
+  static void fields(auto& self, auto& io) { io(self.revision, self.of); }
+  bool operator==(const StoredSettings&) const = default;
+};
+struct SettingChange {
+  NodeId node;  // kNobody: all nodes
+  std::string name;
+  std::optional<std::string> value;  // none: removes the stored one
+  static void fields(auto& self, auto& io) { io(self.node, self.name, self.value); }
+};
+
 // --- The cluster in one configuration --------------------------------------------------------------------------------
 
 struct NodeView {
@@ -292,11 +338,29 @@ struct Promote {
   std::string region;
 };
 
+// These three need cluster version 3. A limit that is absent stays as it is, and 0 ends it.
+struct SetQuota {
+  std::string keyspace;
+  std::optional<uint64_t> bytes = {};
+  std::optional<uint64_t> keys = {};
+  std::optional<uint64_t> rate = {};
+};
+// Refused if a node that answers cannot take the value.
+struct SetSetting {
+  std::string name;
+  std::string value;
+  NodeId node = {};  // kNobody: all nodes
+};
+struct ResetSetting {
+  std::string name;
+  NodeId node = {};
+};
+
 using ClusterRequest =
     std::variant<AddNode, DrainNode, RemoveNode, ReplaceNode, AddGroup, RemoveGroup, MoveShard, SplitShard, MergeShards,
                  CreateKeyspace, DropKeyspace, SetReplication, SetFeed, Rebalance, SetBalance, SetGroups, SetLimits,
                  ControlPlan, ForgetBackups, SetScrub, RequestScrub, TrustReplica, SetRole, SetMode, SetStandbyCopies,
-                 PreferLeaders, Promote, SetEviction, UndrainNode>;
+                 PreferLeaders, Promote, SetEviction, UndrainNode, SetQuota, SetSetting, ResetSetting>;
 
 struct ClusterChange {
   ClusterRequest request;

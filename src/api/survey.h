@@ -9,6 +9,7 @@
 #include <type_traits>
 #include <vector>
 
+#include "api/cluster.h"
 #include "api/replication.h"
 #include "api/request_log.h"
 #include "api/transactions.h"
@@ -67,12 +68,79 @@ struct SentSlowRequest : SlowRequest {
   }
 };
 
+// An optional field whose presence an earlier flag tells.
+void flagged_field(bool is_there, auto& field, auto& io) {
+  if (!is_there) return;
+  if constexpr (!std::is_const_v<std::remove_reference_t<decltype(field)>>) field.emplace();
+  io(*field);
+}
+
 // What a survey wants in addition to the present state of each node.
 struct SurveyRequest {
   std::optional<WallMillis> samples_after;
   std::optional<WallMillis> loads_after;
   bool slow_requests = false;
-  static void fields(auto& self, auto& io) { io(self.samples_after, self.loads_after, self.slow_requests); }
+  // These ask for NodeDetails, since cluster version 3.
+  bool audit = false;
+  bool settings = false;
+  bool readiness = false;
+  bool busy_keys = false;                   // also lets the node count them for a while
+  std::optional<SettingChange> trial = {};  // the node says what it would make of this change
+  bool has_details() const { return audit || settings || readiness || busy_keys || trial; }
+  static void fields(auto& self, auto& io) {
+    bool has_trial = self.trial.has_value();
+    io(self.samples_after, self.loads_after,
+       flags(self.slow_requests, self.audit, self.settings, self.readiness, self.busy_keys, has_trial));
+    flagged_field(has_trial, self.trial, io);
+  }
+};
+
+// Who has changed or exported what. All texts are printable, and none has a secret or a value.
+struct AuditEvent {
+  WallMillis at;
+  std::string user;
+  std::string address;
+  std::string door;
+  std::string action;
+  std::string details;
+  std::string outcome;  // "ok", or it begins with "failed", "denied" or "unknown"
+  uint64_t count = 1;   // of the like acts for which it stands
+  static void fields(auto& self, auto& io) {
+    io(self.at, self.user, self.address, self.door, self.action, self.details, self.outcome, self.count);
+  }
+};
+
+// A setting at one node.
+struct SettingState {
+  std::string name;
+  std::string value;    // in effect
+  std::string source;   // of that value: default, file, cluster, node, environment, flag or CONFIG SET
+  std::string changes;  // live or restart; empty: the cluster cannot store it
+  std::string note;     // why a stored value is not in effect
+  static void fields(auto& self, auto& io) { io(self.name, self.value, self.source, self.changes, self.note); }
+};
+
+struct BusyKey {
+  KeyspaceId keyspace;
+  std::string key;  // a long one is cut
+  uint64_t requests_per_second = 0;
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.key, self.requests_per_second); }
+};
+
+// The parts of a report that a SurveyRequest asks for. An empty text means that there is no problem.
+struct NodeDetails {
+  std::vector<AuditEvent> audit;  // newest first
+  std::vector<SettingState> settings;
+  std::vector<BusyKey> busy_keys;
+  std::string unready;
+  std::string trial_refusal;
+  std::string trial_note;
+  std::string audit_problem;  // these two come unasked
+  std::string setting_problem;
+  static void fields(auto& self, auto& io) {
+    io(self.audit, self.settings, self.busy_keys, self.unready, self.trial_refusal, self.trial_note, self.audit_problem,
+       self.setting_problem);
+  }
 };
 
 // The longest turn of a node's loops in the last ten minutes.
@@ -108,16 +176,16 @@ struct NodeReport {
   bool has_old_rocksdb = false;                  // since cluster version 3
   std::optional<LongestTurn> longest_turn = {};  // likewise
   bool lacks_workers = false;                    // likewise: they are busy, and the node has cores to spare
+  std::optional<NodeDetails> details = {};       // likewise
   static void fields(auto& self, auto& io) {
-    bool has_turn = self.longest_turn.has_value();
+    bool has_turn = self.longest_turn.has_value(), has_details = self.details.has_value();
     io(self.release, self.version_max, self.uptime_seconds, self.memory_bytes, self.memory_max_bytes,
        self.disk_free_bytes, self.usual_sync_p99_us, self.certificate_expires, self.http_address,
        flags(self.has_client_tls, self.is_log_full, self.is_over_memory, self.skips_syncs, self.has_old_rocksdb,
-             has_turn, self.lacks_workers),
+             has_turn, self.lacks_workers, has_details),
        self.exposure, self.closed, self.halted, self.led, self.lags, self.samples, self.loads, self.slow, self.locks);
-    if (!has_turn) return;
-    if constexpr (!std::is_const_v<std::remove_reference_t<decltype(self)>>) self.longest_turn.emplace();
-    io(*self.longest_turn);
+    flagged_field(has_turn, self.longest_turn, io);
+    flagged_field(has_details, self.details, io);
   }
 };
 

@@ -81,6 +81,10 @@ Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& no
   for (const auto& [id, policy] : source.eviction) {
     FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetEviction{source.config().keyspace(id)->name, policy}));
   }
+  for (const auto& [id, quota] : source.quotas) {
+    const std::string& name = source.config().keyspace(id)->name;
+    FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetQuota{{name, quota.bytes, quota.keys, quota.rate}}));
+  }
   FLUX_TRY(const ctrl::State state, target_->state());
   for (const auto& [id, index] : source.indexes) {
     FLUX_TRY(const bool is_there, has_index(state, source, index));

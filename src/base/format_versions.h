@@ -90,10 +90,10 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
 
     {Numbering::kSealedFile, 3, 3, kVersion3},           // a pinned identity
     {Numbering::kTxnStep, 9, 9, kVersion3},              // prepare
-    {Numbering::kPeerMessage, 39, 41, kVersion3},        // disk, busy, door
+    {Numbering::kPeerMessage, 39, 43, kVersion3},        // disk, busy, door, quotas, enroll
     {Numbering::kTxnEffect, 7, 7, kVersion3},            // stands for prepared effects
-    {Numbering::kControllerCommand, 52, 52, kVersion3},  // undrain a node
-    {Numbering::kControllerState, 9, 9, kVersion3},      // with the configurations that recoveries have kept
+    {Numbering::kControllerCommand, 52, 54, kVersion3},  // undrain a node, set a quota, change a setting
+    {Numbering::kControllerState, 9, 10, kVersion3},     // with what recoveries have kept, with quotas and settings
     {Numbering::kShardCommand, 22, 22, kVersion3},       // add shards
     {Numbering::kIndexFieldFlag, 2, 3, kVersion3},       // indexes missing, indexes empty
     {Numbering::kOperation, 40, 41, kVersion3},          // offer, mixed run

@@ -3,6 +3,7 @@
 #include <spdlog/sinks/stdout_sinks.h>
 #include <spdlog/spdlog.h>
 
+#include <spdlog/sinks/ringbuffer_sink.h>
 #include <atomic>
 #include <memory>
 #include <mutex>
@@ -17,15 +18,17 @@ struct Sink {
   std::mutex mutex;  // guards format and node; the logger has its own
   Format format = Format::kText;
   std::string node;
+  std::shared_ptr<spdlog::sinks::ringbuffer_sink_mt> recent =
+      std::make_shared<spdlog::sinks::ringbuffer_sink_mt>(1'000);
   std::shared_ptr<spdlog::logger> logger = make();
 
-  static std::shared_ptr<spdlog::logger> make() {
+  std::shared_ptr<spdlog::logger> make() const {
     auto sink = std::make_shared<spdlog::sinks::stderr_sink_mt>();
-    auto logger = std::make_shared<spdlog::logger>("fluxkv", std::move(sink));
-    logger->set_level(spdlog::level::trace);
-    logger->flush_on(spdlog::level::trace);
-    logger->set_pattern("%Y-%m-%dT%H:%M:%S.%eZ %^%L%$ %v", spdlog::pattern_time_type::utc);
-    return logger;
+    auto made = std::make_shared<spdlog::logger>("fluxkv", spdlog::sinks_init_list{std::move(sink), recent});
+    made->set_level(spdlog::level::trace);
+    made->flush_on(spdlog::level::trace);
+    made->set_pattern("%Y-%m-%dT%H:%M:%S.%eZ %^%L%$ %v", spdlog::pattern_time_type::utc);
+    return made;
   }
 };
 
@@ -120,6 +123,12 @@ void set_level(Level level) { g_level.store(level, std::memory_order_relaxed); }
 Level level() { return g_level.load(std::memory_order_relaxed); }
 
 bool enabled(Level level) { return level >= g_level.load(std::memory_order_relaxed); }
+
+std::string recent_lines() {
+  std::string text;
+  for (const std::string& line : sink().recent->last_formatted()) text += line;
+  return text;
+}
 
 void write(Level level, std::string_view line) {
   if (const Writer& writer = custom_writer()) return writer(level, line);

@@ -9,6 +9,7 @@
 #include <fmt/core.h>
 
 #include <functional>
+#include <string>
 #include <string_view>
 
 #include "base/status.h"
@@ -36,6 +37,8 @@ void set_level(Level level);
 Level level();
 bool enabled(Level level);
 void write(Level level, std::string_view line);
+// The newest thousand lines of the process, as text.
+std::string recent_lines();
 
 template <typename... Args>
 void debug(fmt::format_string<Args...> format, Args&&... args) {

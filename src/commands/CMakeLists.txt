@@ -2,6 +2,7 @@ flux_library(commands
   SOURCES call.cc command.cc expiry_arguments.cc formatters.cc program.cc syntax.cc table.cc tree_call.cc words.cc
     bit_commands.cc hash_commands.cc key_commands.cc lcs_command.cc object_commands.cc plain_answers.cc
     string_commands.cc type_commands.cc
+    audit.cc
   DEPS rdb types acl api base
   USES absl::flat_hash_set absl::strings)
 

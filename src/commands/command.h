@@ -133,6 +133,13 @@ struct Particulars {
   bool keeps_caching = false;      // it does not count as that next command
 };
 
+// The line of a command in the audit stream.
+struct Audit {
+  enum class Kind : uint8_t { kNone, kEachCall, kCounted };  // kCounted: programs may call it all the time
+  Kind kind = Kind::kNone;
+  uint8_t words = 0;  // it shows so many after the name; later ones may be secrets or values
+};
+
 struct Command : Rules, Particulars {
   std::string_view name;    // lower case; a subcommand is "client|list"
   std::string_view syntax;  // of the words after the name (syntax.h)
@@ -149,10 +156,12 @@ struct Command : Rules, Particulars {
   // The table sets these.
   acl::CommandId rule = acl::kNoCommand;  // its name in access rules
   size_t number = 0;                      // the place of top() in the table
+  Audit audit = {};
   const Command* parent = nullptr;
   std::span<const Command> subcommands = {};  // sorted by name, with HELP
 
   const Command& top() const { return parent != nullptr ? *parent : *this; }
+  bool is_audited() const { return audit.kind != Audit::Kind::kNone; }
   bool needs_connection() const { return in_multi != InMulti::kStep; }
   bool names_channels() const { return channels != Channels::kNone; }
   bool publishes() const { return channels == Channels::kPublishes; }
@@ -174,6 +183,8 @@ struct Command : Rules, Particulars {
   std::string mistake_in(Arguments arguments) const;
 };
 
+// A command of @admin or @dangerous is audited unless it is known to be harmless. REQUIRES: it has its rule.
+Audit audit_of(const Command& command);
 // The keys or channels of a request, for access rules. REQUIRES: the command takes the arguments.
 acl::Use use_of(const Command& command, Arguments arguments);
 // The database that a SELECT, a MOVE or a COPY names.

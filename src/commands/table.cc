@@ -55,12 +55,14 @@ Table::Table(Rows rows) {
   for (Command& command : commands_) {
     command.number = static_cast<size_t>(&command - commands_.data());
     command.rule = acl::find_command(command.name);
+    command.audit = audit_of(command);
     const auto own = std::ranges::equal_range(subcommands_, command.name, {}, top_name_of);
     command.subcommands = {own.begin(), own.end()};
     for (Command& each : own) {
       each.number = command.number;
       each.rule = acl::find_command(command.name, each.name.substr(command.name.size() + 1));
       each.parent = &command;
+      each.audit = audit_of(each);
     }
     size_t at = hash_of_name(command.name) % places_.size();
     while (places_[at] != nullptr) at = (at + 1) % places_.size();

@@ -39,13 +39,13 @@ class TreeCall : private Call, private Connection {
   // The request has its keyspace, and is valid during the call.
   virtual Status send(api::WriteRequest request, TreeFormat format) = 0;
   virtual Status send(api::ReadRequest request, TreeFormat format) = 0;
+  std::string_view keyspace_name() const final { return keyspace_name_; }
 
  private:
   const Command& command() const final { return *command_; }
   void write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) final;
   void read(api::ReadRequest request, ReadFormatter format, int64_t extra) final;
   void answer(absl::FunctionRef<void(Reply&)> format) final;
-  std::string_view keyspace_name() const final { return keyspace_name_; }
   Connection* connection() final { return this; }
   void wait_for_element(const types::Row& row, Arguments arguments) final;
   void read_as_of(std::string_view key, std::string_view at) final;

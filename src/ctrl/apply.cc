@@ -105,6 +105,7 @@ void Transition::remove(NodeId node) {
   draft().nodes[node].state = NodeState::kRemoved;
   state_.silent.erase(node);
   state_.lost.erase(node);
+  state_.settings.of.erase(node);
   draft_topology().roles.erase(node);
   draft_topology().sites.erase(node);
 }

@@ -203,6 +203,7 @@ Status on(Transition& transition, const DropKeyspace& command) {
   std::erase_if(transition.state().pins, [&](const auto& pin) { return shards.contains(pin.first); });
   transition.state().feeds.erase(keyspace->id);
   transition.state().eviction.erase(keyspace->id);
+  transition.state().quotas.erase(keyspace->id);
   transition.state().upkeep.import_steps += transition.state().upkeep.imports.erase(keyspace->id);
   std::erase_if(transition.state().indexes, [&](const auto& each) { return each.second.keyspace.id == keyspace->id; });
   transition.draft().keyspaces.erase(KeyspaceId(keyspace->id));

@@ -91,6 +91,8 @@ std::vector<Command> one_of_each() {
       {.body = NoteImport{1, {KeyspaceId(2)}, {3, "s", true, 4}, 5}},
       {.body = EndImport{3, {KeyspaceId(2)}}},
       {.body = UndrainNode{NodeId(7)}},
+      {.body = SetQuota{{.keyspace = "k", .bytes = 9, .rate = 0}}},
+      {.body = api::SettingChange{NodeId(2), "move-rate", "1MiB"}},
   };
 }
 

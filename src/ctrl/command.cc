@@ -74,7 +74,9 @@ std::string_view name_of(const Command& command) {
                                                                   "set_eviction",
                                                                   "note_import",
                                                                   "end_import",
-                                                                  "undrain_node"});
+                                                                  "undrain_node",
+                                                                  "set_quota",
+                                                                  "change_setting"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

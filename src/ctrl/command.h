@@ -412,6 +412,14 @@ struct UndrainNode {
   static void fields(auto& self, auto& io) { io(self.node); }
 };
 
+// See api::SetQuota.
+struct SetQuota {
+  api::SetQuota wanted;
+  static void fields(auto& self, auto& io) {
+    io(self.wanted.keyspace, self.wanted.bytes, self.wanted.keys, self.wanted.rate);
+  }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -420,7 +428,7 @@ using CommandBody =
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
                  SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, SetEviction,
-                 NoteImport, EndImport, UndrainNode>;
+                 NoteImport, EndImport, UndrainNode, SetQuota, api::SettingChange>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

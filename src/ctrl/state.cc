@@ -18,10 +18,12 @@ constexpr uint8_t kFormatWithTopology = 6;
 constexpr uint8_t kFormatWithIndexes = 7;
 constexpr uint8_t kFormatWithEviction = 8;
 constexpr uint8_t kFormatWithKeptConfigs = 9;  // and with the indexes of cluster version 3
-static_assert(has_version(Numbering::kControllerState, kFormatWithKeptConfigs));
+constexpr uint8_t kFormatWithQuotas = 10;      // and settings
+static_assert(has_version(Numbering::kControllerState, kFormatWithQuotas));
 
 // The lowest format that can hold the state, so that nodes of older versions can read it for as long as possible.
 uint8_t format_of(const State& state) {
+  if (!state.quotas.empty() || state.settings != api::StoredSettings()) return kFormatWithQuotas;
   const auto is_newer = [](const auto& each) { return each.second.version_needed() > kVersion2; };
   if (!state.kept_configs.empty() || std::ranges::any_of(state.indexes, is_newer)) return kFormatWithKeptConfigs;
   if (!state.eviction.empty()) return kFormatWithEviction;
@@ -43,6 +45,7 @@ void state_fields(uint8_t format, auto& state, auto& io) {
   if (format >= kFormatWithIndexes) io(state.indexes);
   if (format >= kFormatWithEviction) io(state.eviction);
   if (format >= kFormatWithKeptConfigs) io(state.kept_configs);
+  if (format >= kFormatWithQuotas) io(state.quotas, state.settings);
 }
 
 Status corrupt(std::string what) { return {ErrorCode::kCorruption, "controller state: " + std::move(what)}; }
@@ -161,6 +164,9 @@ Status check(const State& state) {
   for (const auto& [id, limits] : state.feeds) {
     if (!config.keyspace(id)) return corrupt("the feed of a keyspace that does not exist");
   }
+  for (const auto& [id, quota] : state.quotas) {
+    if (!config.keyspace(id)) return corrupt("the quota of a keyspace that does not exist");
+  }
   for (const auto& [id, policy] : state.eviction) {
     if (!config.keyspace(id) || policy == api::EvictionPolicy::kNoEviction)
       return corrupt("a policy of eviction is malformed");
@@ -212,7 +218,7 @@ std::string encode_state(const State& state) {
 Result<State> decode_state(std::string_view bytes) {
   Decoder decoder(bytes);
   const uint8_t format = decoder.u8();
-  if (decoder.ok() && (format < kFormat || format > kFormatWithKeptConfigs)) {
+  if (decoder.ok() && (format < kFormat || format > kFormatWithQuotas)) {
     return Status(ErrorCode::kUnsupported, fmt::format("controller state: format {} is not known", format));
   }
   State state;

@@ -71,7 +71,7 @@ struct State {
   std::set<NodeId> silent;  // not heard from for a while: they get nothing new, but keep what they have
   std::set<NodeId> lost;    // the silent nodes whose replicas move to other nodes, as they were silent for too long
   PlanLimits limits;
-  // These eight are stored apart from the other fields: see encode_state().
+  // These are stored apart from the other fields: see encode_state().
   api::Users users;
   std::map<KeyspaceId, api::FeedLimits> feeds;  // the keyspaces whose groups keep a change feed
   ClusterVersion version = kVersion1;
@@ -80,6 +80,8 @@ struct State {
   api::IndexDefinitions indexes;
   api::EvictionPolicies eviction;
   std::map<api::TimelineId, ConfigNum> kept_configs;  // the newest before each recovery, from cluster version 3 on
+  std::map<KeyspaceId, api::KeyspaceQuota> quotas;
+  api::StoredSettings settings;
 
   const Config& config() const { return history.newest(); }
   const Plan* plan(PlanId id) const;

@@ -154,6 +154,8 @@ Status on(Transition& transition, const AnnounceNode& command);
 Status on(Transition& transition, const ReportSilent& command);
 Status on(Transition& transition, const DrainNode& command);
 Status on(Transition& transition, const UndrainNode& command);
+Status on(Transition& transition, const SetQuota& command);
+Status on(Transition& transition, const api::SettingChange& command);
 Status on(Transition& transition, const RemoveNode& command);
 Status on(Transition& transition, const ReplaceNode& command);
 Status on(Transition& transition, const RenewNode& command);

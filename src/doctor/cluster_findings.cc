@@ -20,6 +20,17 @@ Millis age_of(WallMillis then, const Facts& facts) { return Millis(facts.now - s
 // --- Groups that cannot serve ----------------------------------------------------------------------------------------
 
 Finding lost_quorum(const Facts& facts, const std::vector<GroupId>& groups, const std::set<NodeId>& silent) {
+  if (facts.is_being_founded) {
+    return {.kind = "not_founded",
+            .severity = Severity::kCritical,
+            .title = "The cluster waits for its founders",
+            .cause =
+                fmt::format("It begins when more than half of the nodes in --initial-cluster run and reach each other, "
+                            "and {} gets no answer from {}. Start them.",
+                            facts.name_of(facts.self), listed(facts, {silent.begin(), silent.end()})),
+            .command = "systemctl start fluxkv",
+            .stops_requests = true};
+  }
   std::vector<std::string> survivors, standbys;
   bool has_voter = false;
   for (const api::NodeAnswer& node : facts.nodes) {
@@ -129,7 +140,7 @@ void find_few_copies(const Facts& facts, Findings& findings) {
   const api::ClusterView& cluster = facts.cluster;
   std::vector<GroupId> alone;
   for (const api::GroupView& group : cluster.groups) {
-    if (is_alive(group) && group.shards > 0 && group.voters.size() + standbys_of(facts, group).size() == 1) {
+    if (is_alive(group) && group.shards > 0 && group.voters.size() + standbys_of(facts.cluster, group).size() == 1) {
       alone.push_back(group.id);
     }
   }
@@ -263,6 +274,30 @@ void find_open_imports(const Facts& facts, Findings& findings) {
   }
 }
 
+void find_full_keyspaces(const Facts& facts, Findings& findings) {
+  std::vector<std::string> full;
+  for (const api::QuotaUse& use : facts.quotas) {
+    if (use.is_full() && !use.evicts) full.push_back(use.keyspace);
+  }
+  if (full.empty()) return;
+  findings.push_back({.kind = "quota_reached",
+                      .severity = Severity::kWarning,
+                      .title = fmt::format("These keyspaces have reached their quotas: {}", listed(full)),
+                      .cause = "They refuse growth until keys are deleted, or 'fluxctl quota set' raises the quota.",
+                      .command = "fluxctl quota list"});
+}
+
+void find_function_writers(const Facts& facts, Findings& findings) {
+  if (facts.function_writers.empty()) return;
+  findings.push_back(
+      {.kind = "function_rights",
+       .severity = Severity::kWarning,
+       .title = fmt::format("Users with limited rights may replace functions: {}", listed(facts.function_writers)),
+       .cause = "FUNCTION LOAD is part of @write, and a function runs with the rights of its caller. So "
+                "these users can act as anyone who calls one. Take the right from them, or from their roles.",
+       .command = fmt::format("fluxctl user change {} -- -function", shell_word(facts.function_writers.front()))});
+}
+
 }  // namespace
 
 void find_stopped_groups(const Facts& facts, Findings& findings) {
@@ -281,6 +316,8 @@ void find_in_upkeep(const Facts& facts, Findings& findings) {
   find_slow_streams(facts, findings);
   find_open_upgrade(facts, findings);
   find_open_imports(facts, findings);
+  find_full_keyspaces(facts, findings);
+  find_function_writers(facts, findings);
 }
 
 }  // namespace flux::doctor

@@ -25,9 +25,9 @@ NodeId Facts::leader_of(const api::GroupView& group) const {
   return without_report;
 }
 
-std::vector<NodeId> standbys_of(const Facts& facts, const api::GroupView& group) {
+std::vector<NodeId> standbys_of(const api::ClusterView& cluster, const api::GroupView& group) {
   std::vector<NodeId> standbys;
-  for (const api::NodeView& node : facts.cluster.nodes) {
+  for (const api::NodeView& node : cluster.nodes) {
     if (node.role == api::NodeRole::kStandby && std::ranges::count(group.learners, node.record.id) > 0) {
       standbys.push_back(node.record.id);
     }

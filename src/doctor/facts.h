@@ -27,6 +27,9 @@ struct Facts {
   std::vector<api::NodeAnswer> nodes;
   api::Upkeep upkeep;
   std::vector<Stream> streams;
+  std::vector<api::QuotaUse> quotas;
+  std::vector<std::string> function_writers;  // users who may replace functions, and are no administrators
+  bool is_being_founded = false;              // `self` has never seen a leader
 
   bool answers(NodeId node) const;
   std::string name_of(NodeId node) const;
@@ -35,7 +38,7 @@ struct Facts {
 };
 
 // The learners of a group that are standbys.
-std::vector<NodeId> standbys_of(const Facts& facts, const api::GroupView& group);
+std::vector<NodeId> standbys_of(const api::ClusterView& cluster, const api::GroupView& group);
 inline bool is_alive(const api::GroupView& group) { return group.state != "gone" && !group.voters.empty(); }
 
 }  // namespace flux::doctor

@@ -181,6 +181,24 @@ void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& finding
        .command = replace_command(node.name)});
 }
 
+void find_in_details(const std::string& name, const api::NodeDetails& details, Findings& findings) {
+  if (!details.audit_problem.empty()) {
+    findings.push_back({.kind = "audit_file",
+                        .severity = Severity::kWarning,
+                        .title = fmt::format("{} cannot write its audit file", name),
+                        .cause = fmt::format("The reason: {}. The node tries again, and its log has all lines.",
+                                             details.audit_problem),
+                        .command = "fluxctl audit"});
+  }
+  if (details.setting_problem.empty()) return;
+  findings.push_back(
+      {.kind = "stored_setting",
+       .severity = Severity::kWarning,
+       .title = fmt::format("{} cannot take a stored setting", name),
+       .cause = fmt::format("The reason: {}. The node goes on with another value.", details.setting_problem),
+       .command = "fluxctl setting list"});
+}
+
 Finding silence_of(const Facts& facts, const api::NodeAnswer& node) {
   return {.kind = "node_silent",
           .severity = Severity::kWarning,
@@ -208,6 +226,7 @@ void find_in_nodes(const Facts& facts, Findings& findings) {
     find_lag(facts, node, findings);
     find_long_turn(node.name, report, findings);
     find_in_settings(node.name, report, findings);
+    if (report.details) find_in_details(node.name, *report.details, findings);
   }
 }
 

@@ -33,7 +33,7 @@ int64_t spare_nodes(const Facts& facts, const NodeSet& lost) {
           std::min(spare, static_cast<int64_t>(running(facts, group.id, nodes, lost)) - static_cast<int64_t>(needed));
     };
     need(group.voters, group.voters.size() / 2 + 1);
-    const std::vector<NodeId> standbys = standbys_of(facts, group);
+    const std::vector<NodeId> standbys = standbys_of(facts.cluster, group);
     if (standbys.empty()) continue;
     if (cluster.mode == ReplicationMode::kFull) need(standbys, standbys.size());
     if (needs_one_standby) need(standbys, 1);
@@ -69,7 +69,7 @@ std::string what_it_survives(const Facts& facts) {
     if (node.answers && spare_nodes(facts, {node.node}) < 0) needed.push_back(node.node);
   }
   const bool has_standbys = std::ranges::all_of(facts.cluster.groups, [&](const api::GroupView& group) {
-    return !is_alive(group) || running(facts, group.id, standbys_of(facts, group), {}) > 0;
+    return !is_alive(group) || running(facts, group.id, standbys_of(facts.cluster, group), {}) > 0;
   });
   return fmt::format("but stops if {}{} fails{}", needed.size() > 1 ? "one of " : "", listed(facts, needed),
                      has_standbys ? ", until an operator promotes a standby or changes the mode" : "");

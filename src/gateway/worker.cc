@@ -41,11 +41,17 @@ Worker::Worker(env::Loop& loop, env::Network& network, upstream::InvokerOptions 
       shared_(shared),
       rng_(rng),
       client_(loop, network, shared.options.client, rng_.fork()),
-      rate_counters_(client_, own_login(shared.options.client)),
+      own_login_(own_login(shared.options.client)),
+      rate_counters_(client_, own_login_),
       cluster_(loop, client_, shared.options.client.name, shared.lifecycle),
       breakers_(loop, client_.routes(), stats_),
       invoker_(loop, std::move(calls)),
-      services_{.loop = &loop, .kv = nullptr, .admin = &cluster_, .requests = requests, .proxy = this},
+      services_{.loop = &loop,
+                .kv = nullptr,
+                .admin = &cluster_,
+                .requests = requests,
+                .proxy = this,
+                .traffic = &shared.traffic},
       anonymous_(make_caller(std::make_shared<client::Identity>())) {
   invoker_.set_services(shared.options.upstreams);
   ++shared.lifecycle.starting;
@@ -139,9 +145,28 @@ void Worker::refresh_callers() {
 
 void Worker::tick() {
   refresh_callers();
+  follow_rates();
   if (client_.config_num() != followed_) follow_map();
   report_reachability();
   loop_.call_after(kTick, [this] { tick(); });
+}
+
+// The nodes hold all gateways together to a rate. A gateway that keeps to it by itself never fills their queues.
+void Worker::follow_rates() {
+  if (cluster_.cluster_version() < kVersion3 || std::exchange(is_asking_for_rates_, true)) return;
+  const server::RelayRequest request{.words = {server::kRelayedRates}};
+  client_.relay(write_fields(request), own_login_, [this](const Result<std::string_view>& answer) {
+    is_asking_for_rates_ = false;
+    const auto rates = read_fields<std::map<KeyspaceId, uint64_t>>(answer.ok() ? *answer : "", "the rates");
+    if (!rates.ok()) return;
+    const auto known = shared_.traffic.limits.get();
+    api::Traffic::Limits limits;
+    for (const auto& [id, rate] : *rates) {
+      limits[id] = known->contains(id) ? known->at(id) : std::make_shared<api::RateLimit>();
+      limits[id]->set_rate(static_cast<double>(rate));
+    }
+    shared_.traffic.limits.set(std::move(limits));
+  });
 }
 
 // The client keeps a connection to every node, so that it need not open one when a leader fails.

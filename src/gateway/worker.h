@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "api/traffic.h"
 #include "gateway/caller.h"
 #include "gateway/cluster_info.h"
 #include "upstream/invoker.h"
@@ -36,6 +37,8 @@ struct Shared {
   UserBuckets user_buckets{options.user_rate};
   CacheStore cache{options.cache_bytes};
   Lifecycle lifecycle;
+  api::Traffic traffic;
+  server::access::AuditLog* audit = nullptr;  // set before the loops run
 };
 
 // Owned by one loop, which must have stopped when the worker is destroyed. The arguments outlive it.
@@ -58,6 +61,7 @@ class Worker final : public server::Proxy {
   server::CallerPtr anonymous() override { return anonymous_; }
   void log_in(server::access::Credentials credentials, const std::string& address, LoggedIn done) override;
   server::Quota admit() override;
+  server::access::AuditLog* audit_log() override { return shared_.audit; }
   bool begins_trace() override { return rng_.below(100) < shared_.options.trace_percent; }
   void answered(std::string_view route, int status, Micros took) override { stats_.answered(route, status, took); }
 
@@ -77,6 +81,7 @@ class Worker final : public server::Proxy {
   void tick();
   void refresh_callers();
   void follow_map();
+  void follow_rates();
   void report_reachability();
 
   env::Loop& loop_;
@@ -84,6 +89,7 @@ class Worker final : public server::Proxy {
   Rng rng_;
   Stats stats_;
   client::Client client_;
+  const client::IdentityPtr own_login_;
   RateCounters rate_counters_;  // as the gateway's own user
   ClusterInfo cluster_;
   GroupBreakers breakers_;
@@ -94,6 +100,7 @@ class Worker final : public server::Proxy {
   std::map<std::string, std::vector<LoggedIn>> checking_;  // by digest and network
   std::vector<env::Address> discovered_nodes_;             // wire addresses
   ConfigNum followed_;
+  bool is_asking_for_rates_ = false;
   std::optional<bool> was_reachable_;
 };
 

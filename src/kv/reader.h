@@ -56,6 +56,7 @@ class Reader {
   LocksMet locks_met_by(const api::ReadRequest& request, WallMillis wall);
   Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted, WallMillis wall);
   Result<std::map<KeyspaceId, uint64_t>> counts() const;
+  Result<uint64_t> count_served(api::KeyspaceRef keyspace) const;
 
  private:
   void read_get(const api::GetRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
@@ -75,7 +76,6 @@ class Reader {
   bool has_part_of(api::KeyspaceRef keyspace) const;
   void read_feed(const api::FeedRequest& request, api::KeyspaceRef keyspace, ReadOutcome& outcome);
   void read_index(const api::IndexRequest& request, api::KeyspaceRef keyspace, WallMillis wall, ReadOutcome& outcome);
-  Result<uint64_t> count_served(api::KeyspaceRef keyspace) const;
   // Whether to return the record. Adds it to `outcome.overdue` if only the wall clock says that it has expired.
   bool visible(const Record& record, std::string_view encoded_key, WallMillis wall, ReadOutcome& outcome) const;
 

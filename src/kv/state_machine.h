@@ -148,6 +148,7 @@ class StateMachine final : private GroupCommands {
   // The number of keys of each keyspace, whether served or not. The default keyspace is included even if it has no
   // keys. REQUIRES: !has_unwritten().
   Result<std::map<KeyspaceId, uint64_t>> counts() const { return reader_.counts(); }
+  Result<uint64_t> count_served(api::KeyspaceRef keyspace) const { return reader_.count_served(keyspace); }
   size_t session_count() const { return state_.sessions.size(); }
   engine::Engine& engine() { return state_.engine; }
   // For those who run ahead of the log (speculation.h).

@@ -44,7 +44,8 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   CLI::App* server = app.add_subcommand("server", "Run one node");
   server->footer(
       "Every setting may also be given in the environment (FLUXKV_DATA_DIR=DIR) or in the --config "
-      "file ('data-dir: DIR'). Flags take precedence over the environment, and the environment over the file. "
+      "file ('data-dir: DIR'). Flags take precedence over the environment, the environment over "
+      "'fluxctl setting', and that over the file. "
       "An empty variable counts as not set, unless the setting may be empty.");
   std::map<std::string, std::string> values;
   add_flags(*server, line.settings.known(), values);

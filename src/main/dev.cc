@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "main/certificate_folder.h"
+#include "main/node_settings.h"
 #include "main/process.h"
 #include "main/server_options.h"
 #include "main/signals.h"
@@ -39,7 +40,7 @@ Result<ServerOptions> options_of(const DevOptions& dev, size_t i, const std::str
   if (certificates != nullptr) {
     for (auto& [name, value] : certificates->settings_of(node_name(i))) settings.set_flag(name, std::move(value));
   }
-  FLUX_TRY(ServerOptions options, server_options(settings, granted_resources()));
+  FLUX_TRY(ServerOptions options, options_with_stored_settings(settings, granted_resources()));
   options.process.needs_grpc = dev.needs_grpc;
   return options;
 }

@@ -14,6 +14,8 @@
 #include "main/etcd_agent.h"
 #include "main/exposure.h"
 #include "main/gateway.h"
+#include "main/node_settings.h"
+#include "main/process.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
 #include "node/storage/engines.h"
@@ -53,7 +55,7 @@ void begin_log(const LogOptions& options, std::string_view name, const Settings&
 }
 
 int run_server(Settings& settings) {
-  Result<ServerOptions> options = read_options(settings, server_options);
+  Result<ServerOptions> options = read_options(settings, options_with_stored_settings);
   if (!options.ok()) return fail(kExitUsage, options.status());
   const ProcessOptions& listen = options->process;
   std::vector<env::Address> addresses = {listen.node.listen_peer, listen.listen_resp, listen.listen_http};

@@ -10,6 +10,7 @@
 #include "env/posix/posix_fs.h"
 #include "env/posix/tcp_network.h"
 #include "gateway/routes.h"
+#include "main/audit_writer.h"
 #include "main/descriptors.h"
 #include "main/door_times.h"
 #include "main/etcd_agent.h"
@@ -51,6 +52,7 @@ class GatewayProcess {
   std::future<void> begin_step(absl::AnyInvocable<void(env::Task done)> step);
 
   const GatewayOptions& options_;
+  std::unique_ptr<AuditWriter> audit_;
   env::PosixFs fs_;
   env::TcpNetwork network_;
   std::shared_ptr<env::Network> cluster_network_;
@@ -83,6 +85,8 @@ GatewayProcess::~GatewayProcess() {
 }
 
 Status GatewayProcess::start() {
+  FLUX_TRY(audit_, AuditWriter::open(options_.gateway.client.name, options_.audit_file));
+  shared_.audit = &audit_->log();
   FLUX_TRY(certificates_, Certificates::open(fs_, network_, options_.tls));
   FLUX_TRY(cluster_network_, client::open_network(options_.cluster_tls));
   FLUX_TRY(const upstream::InvokerOptions calls, open_grpc_networks());

@@ -115,8 +115,8 @@ std::vector<Setting> gateway_rows(GatewayOptions& options) {
       {"trace-percent", "N", "Of 100 HTTP requests without a trace, how many begin one if there is a collector", "100"},
       {"config", "FILE", "YAML file with any of these settings, such as 'rate: 1000'", ""},
   };
-  constexpr std::string_view kAsOnNodes[] = {"tls-cert",        "tls-key",   "tls-client-ca", "tls-client-certs",
-                                             "trace-collector", "log-level", "log-format"};
+  constexpr std::string_view kAsOnNodes[] = {"tls-cert",        "tls-key",    "tls-client-ca", "tls-client-certs",
+                                             "trace-collector", "audit-file", "log-level",     "log-format"};
   for (Setting& each : server_settings()) {
     if (std::ranges::count(kAsOnNodes, each.name) > 0) all.push_back(std::move(each));
   }
@@ -153,6 +153,7 @@ Result<GatewayOptions> gateway_options(const Settings& settings, const Resources
     FLUX_TRY(options.advertise_http, advertised(settings, "http"));
   }
   FLUX_TRY(options.log, log_options(settings));
+  options.audit_file = settings.get("audit-file");
   FLUX_TRY(options.traces, trace_options(settings, "fluxkv-gateway"));
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
   if (options.traces) gateway.trace_percent = trace_percent;

@@ -33,6 +33,7 @@ struct GatewayOptions {
   env::Address advertise_http;  // only with `etcd`
   std::optional<observe::TracerOptions> traces;
   LogOptions log;
+  std::string audit_file;
 };
 
 std::vector<Setting> gateway_settings();

@@ -88,11 +88,9 @@ LiveSetting slow_after(api::RequestLog& requests) {
     return time == Micros::max() ? std::string("-1") : std::to_string(time.count());
   };
   const auto prepare = [&requests](std::string_view value) -> Change {
-    std::optional<int64_t> micros = parse_count(value, -1);
-    if (const std::optional<Micros> time = parse_duration(value)) micros = time->count();
-    if (!micros) return Status(ErrorCode::kInvalidArgument, "argument must be between -1 and 9223372036854775807");
-    return std::function<void()>(
-        [&requests, micros = *micros] { requests.set_slow_after(micros < 0 ? Micros::max() : Micros(micros)); });
+    const std::optional<Micros> time = parse_slow_time(value);
+    if (!time) return Status(ErrorCode::kInvalidArgument, "argument must be between -1 and 9223372036854775807");
+    return std::function<void()>([&requests, time = *time] { requests.set_slow_after(time); });
   };
   return {.name = "slowlog-log-slower-than", .get = get, .prepare = prepare};
 }
@@ -111,6 +109,12 @@ LiveSetting slow_count_max(api::RequestLog& requests) {
 }
 
 }  // namespace
+
+std::optional<Micros> parse_slow_time(std::string_view text) {
+  if (const std::optional<Micros> time = parse_duration(text)) return time;
+  const std::optional<int64_t> micros = parse_count(text, -1);
+  return micros ? std::optional(*micros < 0 ? Micros::max() : Micros(*micros)) : std::nullopt;
+}
 
 std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::Node& node, api::RequestLog& requests,
                                           size_t clients_fit, std::function<server::resp::Door&()> door) {

@@ -4,9 +4,12 @@
 #include <functional>
 #include <vector>
 
-#include "main/process.h"
+#include "main/process_options.h"
 
 namespace flux::main {
+
+// A duration, a number of microseconds, or -1 for never.
+std::optional<Micros> parse_slow_time(std::string_view text);
 
 // `clients_fit`: how many clients the process has descriptors for. `door` is only called by requests that came through
 // that door.

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "main/descriptors.h"
 #include "main/live_settings.h"
+#include "main/node_settings.h"
 #include "main/password.h"
 #include "main/process_meter.h"
 #include "main/tracing.h"
@@ -24,6 +25,7 @@
 #include "server/access/edit.h"
 #include "server/grpc/door.h"
 #include "server/http/metrics.h"
+#include "server/resp/command.h"
 #include "server/resp/scripts/script_engine.h"
 
 #ifdef FLUX_JEMALLOC
@@ -147,7 +149,7 @@ Result<std::optional<node::JoinTicket>> ask_for_ticket(env::Fs& fs, env::Network
   };
   const auto asking = options.join.empty()
                           ? node::ask_before_founding(loop, network, options.node.initial_cluster, name, decided)
-                          : node::ask_to_join(loop, network, options.join, name, answered);
+                          : node::ask_to_join(loop, network, options.join, name, answered, options.addition);
   loop.run();
   return outcome;
 }
@@ -174,6 +176,7 @@ NodeProcess::~NodeProcess() {
   background_.reset();
   login_executor_.reset();
   side_threads_.clear();
+  paced_.clear();
   access_.reset();
   node_.reset();
   requests_.reset();  // after all that report to it; it may have a stream
@@ -186,6 +189,8 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
     FLUX_TRY(const bool may_be_of_version_0, node::has_identity(fs_, options.node.data_dir));
     if (!may_be_of_version_0) return options.node.exposure;
   }
+  FLUX_TRY(audit_, AuditWriter::open(options.node.name, options.audit_file));
+  node_settings_ = options.node_settings;
   raise_descriptor_limit();  // each segment of the log is an open file
   for (size_t i = 0; i < options.workers; ++i) loops_.push_back(std::make_unique<env::EpollLoop>());
   if (options.sync_inline) {
@@ -208,6 +213,8 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   default_level_ = options.default_level;
   FLUX_TRY(std::unique_ptr<observe::Tracer> tracer, open_tracer(*loops_.front(), options.traces));
   requests_ = std::make_unique<observe::RequestLog>(std::move(tracer));
+  requests_->set_slow_after(options.slow_after);
+  requests_->set_slow_count_max(options.slow_count_max);
   meter_ = std::make_unique<DoorsAndDiskMeter>(times_, *certificates_, loops_, [this] { return node_->stats(); });
   std::vector<env::Loop*> loops;
   std::vector<env::Executor*> side_threads;
@@ -218,38 +225,68 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   FLUX_TRY(
       node_,
       node::Node::start(
-          {.fs = fs_,
-           .network = certificates_->peer_network(),
-           .loops = std::move(loops),
-           .log_executor = *log_executor_,
-           .log_staging = *log_staging_,
-           .housekeeping = *housekeeping_,
-           .background = *background_,
-           .side_threads = std::move(side_threads),
-           .entropy = system_entropy(),
-           .memory_used = allocated_bytes,
-           .fatal = std::move(failed),
-           .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
-           .requests = requests_.get(),
-           .scripting = {.make_engine =
-                             [this, compiled = std::make_shared<lua::CompiledTexts>()] {
-                               return server::resp::make_script_engine(
-                                   access_.get(),
-                                   [this](std::string_view channel, bool is_sharded) {
-                                     return resp_->count_receivers(channel, is_sharded);
-                                   },
-                                   compiled);
-                             },
-                         .thread = script_executor_.get()},
-           .meter = meter_.get(),
-           .watch_loop = &watch_loop_,
-           .on_door_call = [this](NodeId from, std::string request,
-                                  api::CallDone done) { resp_->on_call(from, std::move(request), std::move(done)); }},
+          with_operations(
+              {.fs = fs_,
+               .network = certificates_->peer_network(),
+               .loops = std::move(loops),
+               .log_executor = *log_executor_,
+               .log_staging = *log_staging_,
+               .housekeeping = *housekeeping_,
+               .background = *background_,
+               .side_threads = std::move(side_threads),
+               .entropy = system_entropy(),
+               .memory_used = allocated_bytes,
+               .fatal = std::move(failed),
+               .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
+               .requests = requests_.get(),
+               .scripting = {.make_engine =
+                                 [this, compiled = std::make_shared<lua::CompiledTexts>()] {
+                                   return server::resp::make_script_engine(
+                                       access_.get(),
+                                       [this](std::string_view channel, bool is_sharded) {
+                                         return resp_->count_receivers(channel, is_sharded);
+                                       },
+                                       compiled);
+                                 },
+                             .thread = script_executor_.get()},
+               .meter = meter_.get(),
+               .watch_loop = &watch_loop_,
+               .on_door_call = [this](
+                                   NodeId from, std::string request,
+                                   api::CallDone done) { resp_->on_call(from, std::move(request), std::move(done)); }},
+              options.node.data_dir),
           std::move(node_options), ticket ? &*ticket : nullptr));
-  access_ = std::make_unique<server::access::Access>(node_->users(), *login_executor_);
+  access_ = std::make_unique<server::access::Access>(node_->users(), *login_executor_, &audit_->log());
   FLUX_RETURN_IF_ERROR(open_doors(options));
   run_threads();
   return {};
+}
+
+node::World NodeProcess::with_operations(node::World world, const std::string& data_dir) {
+  world.add_details = [this](const api::SurveyRequest& request, api::NodeDetails& details) {
+    if (request.audit) details.audit = audit_->log().newest();
+    details.audit_problem = audit_->problem();
+    node_settings_->add_details(request, details);
+  };
+  // The file is written here, so that a restart right after the answer finds it. That is rare.
+  world.on_settings = [this, data_dir](NodeId self, const api::StoredSettings& stored) {
+    const std::optional<std::string> bytes = node_settings_->follow(self, stored);
+    const Status saved = bytes ? env::write_file_atomically(fs_, data_dir, NodeSettings::kFile, *bytes) : Status();
+    if (!saved.ok()) log::warn("{} -> the next start begins with older settings", saved.message());
+  };
+  world.on_enrolled = [this](const api::AddNode& added, const std::string& address, const Status& outcome) {
+    server::access::AuditLine(&audit_->log(), loops_.front()->wall_now(), {"(the node itself)", address, {}, "peer"},
+                              "node/add",
+                              fmt::format("{} at {} as {}", added.name, added.peer_address, to_string(added.role)))
+        .end(outcome);
+  };
+  return world;
+}
+
+std::vector<server::LoopServices> NodeProcess::paced(const std::string& door,
+                                                     std::vector<server::LoopServices> services) {
+  for (size_t i = 0; i < services.size(); ++i) services[i].kv = &paced_[i];
+  return times_.for_door(door, std::move(services));
 }
 
 Status NodeProcess::open_doors(const ProcessOptions& options) {
@@ -270,16 +307,20 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                         .feeds = feeds_[i].get(),
                         .settings = &settings_,
                         .catalog = &node_->catalog(i),
-                        .default_level = &default_level_});
+                        .default_level = &default_level_,
+                        .traffic = &node_->traffic(),
+                        .all_commands = &server::resp::command_table()});
+    paced_.emplace_back(*loops_[i], node_->kv(i), node_->traffic());
   }
+  const auto settings =
+      visible_settings(options, *node_, *requests_, fit, [this]() -> server::resp::Door& { return *resp_; });
   FLUX_TRY(resp_,
            server::resp::Door::open(
                certificates_->door_network("resp"), times_.for_door("resp", services),
                {.listen = options.listen_resp,
                 .connections_max = connections_max,
                 .waiting_bytes = &waiting_bytes_,
-                .settings = visible_settings(options, *node_, *requests_, fit,
-                                             [this]() -> server::resp::Door& { return *resp_; }),
+                .settings = settings,
                 .owners = options.resp_cluster ? &node_->slot_owners() : nullptr,
                 .event_classes = options.event_classes,
                 .broadcast = [this](size_t loop, std::string_view message) { node_->broadcast(loop, message); },
@@ -288,7 +329,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                     .shut_down = [] { ::kill(::getpid(), SIGTERM); },
                     .check_memory = [this] { return node_->check_memory(); },
                     .memory_bytes_max = [this] { return node_->memory_bytes_max(); },
-                    .script_thread = script_executor_.get()},
+                    .script_thread = script_executor_.get(),
+                    .changed_settings = [this] { return node_settings_->changed_by_config_set(); }},
                 .sentinel = sentinel_options(options),
                 .listen_sentinel = options.listen_sentinel,
                 .nodes = {.self = node_->identity().node,
@@ -296,8 +338,9 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                           .call = std::bind_front(&node::Node::call_door, node_.get()),
                           .multicast = std::bind_front(&node::Node::multicast, node_.get())},
                 .hides_cluster = options.hides_cluster}));
+  node_settings_->attach(settings, *node_, fit);
   FLUX_TRY(http_, server::http::Door::open(
-                      certificates_->door_network("http", {"http/1.1", "http/1.0"}), times_.for_door("http", services),
+                      certificates_->door_network("http", {"http/1.1", "http/1.0"}), paced("http", services),
                       {.listen = options.listen_http,
                        .connections_max = std::min(server::http::DoorOptions().connections_max, fit),
                        .waiting_bytes = &waiting_bytes_,
@@ -313,7 +356,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
     const node::Identity& identity = node_->identity();
     FLUX_TRY(wire_,
              server::wire::Door::open(
-                 certificates_->door_network("wire"), times_.for_door("wire", services), node_->cluster_map(),
+                 certificates_->door_network("wire"), paced("wire", services), node_->cluster_map(),
                  {.listen = *options.listen_wire,
                   .connections_max = connections_max,
                   .waiting_bytes = &waiting_bytes_,
@@ -331,7 +374,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
   if (!options.listen_grpc) return {};
   // This door opens last, so that its default port never takes one that the operator has chosen for another door.
   auto grpc = server::grpc::open(
-      certificates_->door_network("grpc", {"h2"}), times_.for_door("grpc", services),
+      certificates_->door_network("grpc", {"h2"}), paced("grpc", services),
       {.listen = *options.listen_grpc, .connections_max = connections_max, .waiting_bytes = &waiting_bytes_});
   if (!grpc.ok() && !options.needs_grpc) {
     log::warn("{} -> this node runs without gRPC; choose another port for it with --listen-grpc",
@@ -346,6 +389,10 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
 void NodeProcess::add_doors(std::vector<prometheus::MetricFamily>& families) const {
   server::http::MetricsBuilder builder;
   times_.add_metric("fluxkv_request_duration_seconds", builder);
+  builder.counter("fluxkv_failed_logins_total", "Logins with a wrong user or secret, at all doors.",
+                  static_cast<double>(access_->failed_logins()));
+  builder.gauge("fluxkv_audit_file_failing", "1 while lines of the audit stream wait for their file.",
+                audit_->problem().empty() ? 0 : 1);
   if (requests_->tracer() != nullptr) {
     builder.counter("fluxkv_spans_dropped_total", "Spans of traces that the collector did not take.",
                     static_cast<double>(requests_->tracer()->dropped()));
@@ -379,6 +426,15 @@ void NodeProcess::stop_threads() {
   script_executor_.reset();  // a script may use the RESP door
 }
 
+// The answers name the new leaders, so gateways and clients soon write elsewhere.
+static void await_last_writes(const server::wire::Door& door, std::chrono::steady_clock::time_point until) {
+  for (uint64_t ended = 0; door.stats().connections != 0 && door.stats().writes_begun != ended &&
+                           std::chrono::steady_clock::now() < until;) {
+    ended = door.stats().writes_ended;
+    std::this_thread::sleep_for(Millis(250));
+  }
+}
+
 Status NodeProcess::shut_down() {
   std::promise<void> drained;
   // Shared, because the last clients may be gone only after the waits.
@@ -395,6 +451,7 @@ Status NodeProcess::shut_down() {
   const auto until = std::chrono::steady_clock::now() + kLastAnswers;
   answered->get_future().wait_until(until);
   called->get_future().wait_until(until);
+  if (wire_ != nullptr) await_last_writes(*wire_, until);
   stop_threads();
   resp_.reset();
   http_.reset();

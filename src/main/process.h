@@ -2,6 +2,7 @@
 #pragma once
 
 #include <atomic>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -14,45 +15,20 @@
 #include "env/posix/posix_fs.h"
 #include "env/posix/tcp_network.h"
 #include "env/posix/thread_executor.h"
+#include "main/audit_writer.h"
 #include "main/certificates.h"
 #include "main/door_times.h"
+#include "main/process_options.h"
 #include "node/node.h"
 #include "observe/request_log.h"
 #include "rpc/server.h"
 #include "server/http/door.h"
+#include "server/paced_kv.h"
 #include "server/read_level.h"
 #include "server/resp/door.h"
-#include "server/resp/version.h"
 #include "server/wire/door.h"
 
 namespace flux::main {
-
-struct ProcessOptions {
-  node::NodeOptions node;
-  env::Address listen_resp;
-  env::Address listen_http;
-  std::optional<env::Address> listen_wire;
-  std::optional<env::Address> listen_grpc;
-  bool needs_grpc = true;  // false: nobody has asked for gRPC, so the node starts without it if its port is taken
-  size_t workers = 1;
-  // For a node that was added to a running cluster: nodes to ask for its identity.
-  std::vector<env::Address> join;
-  std::vector<server::access::Subnet> gateways;  // see server::wire::DoorOptions
-  std::string password_file;                     // of the default user; empty: none
-  size_t connections_max = 10'000;
-  bool resp_cluster = false;                     // redirect RESP clients to leaders, as Redis Cluster does
-  server::resp::EventClasses event_classes = 0;  // the events of keys that are published
-  server::ReadLevel default_level;               // see server::LoopServices
-  std::string sentinel_name{server::resp::kDefaultSentinelName};
-  bool sync_inline = false;
-  std::vector<std::string> http_hosts;  // see server::http::DoorOptions::host_names
-  TlsOptions tls;
-  std::optional<observe::TracerOptions> traces;  // where they are sent; nullopt: nowhere
-  std::map<std::string, std::string> settings;   // all of them, to be shown
-  bool hides_cluster = false;                    // see server::resp::DoorOptions
-  std::optional<env::Address> listen_sentinel;
-  std::string redis_version{server::resp::kRedisVersion};
-};
 
 class NodeProcess {
  public:
@@ -83,9 +59,15 @@ class NodeProcess {
   Status open_doors(const ProcessOptions& options);
   // Adds the times of all doors, and the metrics of those that can be disabled.
   void add_doors(std::vector<prometheus::MetricFamily>& families) const;
+  // The services for a door whose requests wait behind it for their rate.
+  std::vector<server::LoopServices> paced(const std::string& door, std::vector<server::LoopServices> services);
+  // Lets the node reach the settings and the audit stream.
+  node::World with_operations(node::World world, const std::string& data_dir);
   void run_threads();
   void stop_threads();
 
+  std::unique_ptr<AuditWriter> audit_;
+  std::shared_ptr<NodeSettings> node_settings_;
   env::PosixFs fs_;
   env::TcpNetwork network_;
   std::unique_ptr<Certificates> certificates_;
@@ -106,6 +88,7 @@ class NodeProcess {
   std::unique_ptr<node::Node> node_;
   std::unique_ptr<server::access::Access> access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;  // one for each loop
+  std::deque<server::PacedKv> paced_;                    // likewise
   ByteBudget waiting_bytes_{1_GiB};                      // of all clients
   std::unique_ptr<server::resp::Door> resp_;
   std::unique_ptr<server::http::Door> http_;

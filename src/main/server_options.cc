@@ -8,6 +8,7 @@
 #include <climits>
 
 #include "base/text.h"
+#include "main/live_settings.h"
 #include "main/tracing.h"
 
 namespace flux::main {
@@ -84,6 +85,22 @@ Result<server::ReadLevel> default_level(const Settings& settings) {
       "--default-consistency is none of linearizable, lease, session, bounded=MILLISECONDS and stale");
 }
 
+Result<std::optional<api::AddNode>> addition_of(const Settings& settings, const node::NodeOptions& node) {
+  if (settings.get("join-as").empty()) return std::optional<api::AddNode>();
+  if (settings.get("join").empty()) return invalid_argument("--join-as needs --join");
+  constexpr api::NodeRole kRoles[] = {api::NodeRole::kVoter, api::NodeRole::kStandby, api::NodeRole::kReader};
+  FLUX_TRY(const size_t role, settings.choice("join-as", {"voter", "standby", "reader"}));
+  return std::optional(api::AddNode{node.name, node.advertise_peer.to_string(), node.cores, kRoles[role]});
+}
+
+Status read_watching(const Settings& settings, ProcessOptions& process) {
+  process.audit_file = settings.get("audit-file");
+  const std::optional<Micros> slow = parse_slow_time(settings.get("slowlog-log-slower-than"));
+  if (!slow) return invalid_argument("--slowlog-log-slower-than is neither a time like 10ms, nor -1");
+  process.slow_after = *slow;
+  return {};
+}
+
 std::vector<Setting> server_rows(ServerOptions& options) {
   using api::CrossGroup;
   using node::EngineKind;
@@ -112,8 +129,10 @@ std::vector<Setting> server_rows(ServerOptions& options) {
        "Names and peer addresses of all nodes of a new cluster, the same on each node; empty: a cluster of one node. "
        "Later: where to find nodes that have moved",
        ""},
-      {"join", "HOST:PORT,...", "Peer addresses of a running cluster this node was added to with 'fluxctl node add'",
-       ""},
+      {"join", "HOST:PORT,...",
+       "Peer addresses of a running cluster that this node enters, by --join-as or after 'fluxctl node add'", ""},
+      {"join-as", "voter|standby|reader",
+       "With --join: the node adds itself in this role, unless the cluster knows its name", ""},
       {"password-file", "FILE",
        "File with the first password of the default user; has no effect once the cluster has stored rules for it", ""},
       switch_row("insecure", options.insecure, "Let other machines reach this node without a password or TLS"),
@@ -179,21 +198,22 @@ std::vector<Setting> server_rows(ServerOptions& options) {
                "How often a leader sends heartbeats to its followers"),
       time_row("election-timeout", node.election_timeout_min, Millis(10), Millis(600'000),
                "Time without a heartbeat after which followers hold an election: from this to twice as long"),
-      size_row("snapshot-log-bytes", node.snapshot_log_bytes, 1_MiB,
+      size_row("snapshot-log-bytes", node.snapshot_log_bytes.unshared(), 1_MiB,
                "A snapshot is taken after this much new log, or after half the size of the last one; sooner if the log "
                "would take seconds to replay"),
-      size_row("log-keep", node.log_keep_bytes, 0,
+      size_row("log-keep", node.log_keep_bytes.unshared(), 0,
                "The log may grow by this much to keep entries that a backup or an absent standby lacks"),
       size_row("wal-segment-bytes", node.wal_segment_bytes, 0, "Size of a log file, from 64MiB to 1GiB"),
       size_row("rocksdb-cache", node.rocksdb_cache_bytes, 0,
                "Memory for recent changes and for the cache of the RocksDB engine. If not set, at most 1/8 of the "
                "memory limit of its cgroup"),
-      size_row("move-rate", node.move_bytes_per_second, 0,
+      size_row("move-rate", node.move_bytes_per_second.unshared(), 0,
                "Limit for the shards that move to this node, in bytes per second; 0: no limit"),
-      size_row("split-size", node.split_bytes, 1_MiB, "'fluxctl balance load': a shard of this size is split in two"),
-      number_row("split-rate", node.split_operations, 50, 1'000'000'000,
+      size_row("split-size", node.split_bytes.unshared(), 1_MiB,
+               "'fluxctl balance load': a shard of this size is split in two"),
+      number_row("split-rate", node.split_operations.unshared(), 50, 1'000'000'000,
                  "'fluxctl balance load': a shard with this many operations per second is split in two"),
-      time_row("lost-after", node.lost_after, Micros(), Millis(30 * 86'400'000LL),
+      time_row("lost-after", node.lost_after.unshared(), Micros(), Millis(30 * 86'400'000LL),
                "With balance on, the replicas of a node that is silent for this long move to others; 0s: never"),
       {"tls-cert", "FILE", "Certificate for clients, in PEM format; with it, all their ports take TLS only", ""},
       {"tls-key", "FILE", "Private key of --tls-cert", ""},
@@ -209,6 +229,10 @@ std::vector<Setting> server_rows(ServerOptions& options) {
        "Where traces of requests are sent (OTLP over HTTP or HTTPS), such as http://127.0.0.1:4318; default: "
        "OTEL_EXPORTER_OTLP_ENDPOINT",
        ""},
+      {"slowlog-log-slower-than", "TIME",
+       "Requests that take this long enter the slow log; a plain number is microseconds, and -1 ends the log", "10ms"},
+      number_row("slowlog-max-len", process.slow_count_max, 0, 100'000, "Number of requests that the slow log keeps"),
+      {"audit-file", "FILE", "File to which the audit stream is appended as lines of JSON, besides the log", ""},
       {"log-level", "debug|info|warn|error", "Least severe messages that are logged, to standard error", "info"},
       {"log-format", "text|json", "Format of log messages", "text"},
       {"config", "FILE", "YAML file with any of these settings, such as 'data-dir: /var/lib/fluxkv'", ""},
@@ -265,6 +289,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   options.process.password_file = settings.get("password-file");
   FLUX_TRY(options.process.workers, worker_count(settings, resources));
   node.cores = static_cast<uint32_t>(options.process.workers);
+  FLUX_TRY(options.process.addition, addition_of(settings, node));
   FLUX_TRY(const bool sync_thread, settings.boolean("sync-thread"));
   options.process.sync_inline = !sync_thread;
   FLUX_TRY(options.process.default_level, default_level(settings));
@@ -299,6 +324,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(options.process.traces, trace_options(settings, "fluxkv"));
   for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);
   FLUX_TRY(options.log, log_options(settings));
+  FLUX_RETURN_IF_ERROR(read_watching(settings, options.process));
   return options;
 }
 

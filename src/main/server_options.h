@@ -6,7 +6,7 @@
 #include "discovery/services.h"
 #include "main/common_options.h"
 #include "main/etcd_options.h"
-#include "main/process.h"
+#include "main/process_options.h"
 #include "main/settings.h"
 
 namespace flux::main {

@@ -207,7 +207,7 @@ Status Settings::read_text(const std::string& text, const std::string& path) {
 }
 
 std::string Settings::get(const std::string& name) const {
-  for (const auto* source : {&flags_, &environment_, &file_}) {
+  for (const auto* source : {&flags_, &environment_, &stored_, &file_}) {
     const auto it = source->find(name);
     if (it != source->end()) return it->second;
   }
@@ -216,8 +216,11 @@ std::string Settings::get(const std::string& name) const {
   return setting->default_value;
 }
 
-bool Settings::given(const std::string& name) const {
-  return flags_.contains(name) || environment_.contains(name) || file_.contains(name);
+std::string_view Settings::source(const std::string& name) const {
+  if (flags_.contains(name)) return "flag";
+  if (environment_.contains(name)) return "environment";
+  if (stored_.contains(name)) return stored_sources_.at(name);
+  return file_.contains(name) ? "file" : "default";
 }
 
 Result<uint64_t> Settings::number(const std::string& name, uint64_t low, uint64_t high) const {

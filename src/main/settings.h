@@ -1,5 +1,5 @@
-// The settings of a program. A value comes from a flag, else from the environment, else from the configuration file,
-// else from the default.
+// The settings of a program. A value comes from a flag, else from the environment, else from the cluster, else from the
+// configuration file, else from the default.
 //
 // The setting --data-dir is called FLUXKV_DATA_DIR in the environment and data-dir in the file. For an unknown name the
 // message suggests the most similar setting. base/values.h says how values may be spelled.
@@ -37,6 +37,10 @@ class Settings {
   const std::vector<Setting>& known() const { return known_; }
   // Sets a value that was given as a flag.
   void set_flag(const std::string& name, std::string value) { flags_[name] = std::move(value); }
+  // Sets a value that the cluster has stored. `source` lives for ever.
+  void set_stored(const std::string& name, std::string value, std::string_view source) {
+    stored_[name] = std::move(value), stored_sources_[name] = source;
+  }
   // Reads the FLUXKV_* variables. Other programs share the environment, so a variable that is not a setting only
   // adds to warnings(). kInvalidArgument: two variables are the same setting, and their values differ. An empty
   // variable counts as not set, unless the empty text is a valid value of its setting.
@@ -51,7 +55,9 @@ class Settings {
 
   // The value of a setting. REQUIRES: the name is known.
   std::string get(const std::string& name) const;
-  bool given(const std::string& name) const;
+  bool given(const std::string& name) const { return source(name) != "default"; }
+  // "flag", "environment", that of set_stored(), "file" or "default".
+  std::string_view source(const std::string& name) const;
 
   // The value as a number from `low` to `high`; kInvalidArgument has the allowed range.
   Result<uint64_t> number(const std::string& name, uint64_t low, uint64_t high) const;
@@ -73,6 +79,8 @@ class Settings {
   std::vector<Setting> known_;
   std::map<std::string, std::string> flags_;
   std::map<std::string, std::string> environment_;
+  std::map<std::string, std::string> stored_;
+  std::map<std::string, std::string_view> stored_sources_;
   std::map<std::string, std::string> file_;
   std::vector<std::string> warnings_;
 };

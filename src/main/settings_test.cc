@@ -275,7 +275,7 @@ TEST(ServerOptions, each_value_reaches_the_server) {
   EXPECT_EQ(node("move-rate", "7MiB").move_bytes_per_second, 7_MiB);
   EXPECT_EQ(node("split-size", "7MiB").split_bytes, 7_MiB);
   EXPECT_EQ(node("split-rate", "77").split_operations, 77u);
-  EXPECT_EQ(node("lost-after", "7m").lost_after, Millis(420'000));
+  EXPECT_EQ(node("lost-after", "7m").lost_after.get(), Millis(420'000));
   EXPECT_EQ(process("max-clients", "7").connections_max, 7u);
   EXPECT_TRUE(process("sync-thread", "no").sync_inline);
   EXPECT_EQ(server::resp::event_letters(process("notify-keyspace-events", "KEA").event_classes), "AKE");

@@ -23,7 +23,7 @@ TEST(Spelling, each_kind_of_value_reaches_its_parser) {
                                     "data-dir: >\n  there\n")
                                     .value();
   EXPECT_EQ(options.process.node.memory_bytes_max, 1536_MiB);
-  EXPECT_EQ(options.process.node.lost_after, Millis(5'400'000));
+  EXPECT_EQ(options.process.node.lost_after.get(), Millis(5'400'000));
   EXPECT_TRUE(options.process.resp_cluster);
   EXPECT_EQ(options.process.node.engine, node::EngineKind::kRocksDb);
   EXPECT_EQ(options.process.connections_max, 1'000'000U);

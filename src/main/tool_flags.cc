@@ -8,6 +8,11 @@
 namespace flux::main {
 namespace {
 
+std::string variable_of(const char* name) {
+  const char* const given = std::getenv(name);
+  return given != nullptr ? given : "";
+}
+
 std::vector<CLI::Option*> flags_of(CLI::App& command) {
   return command.get_options([&command](CLI::Option* flag) { return flag != command.get_help_ptr(); });
 }
@@ -18,7 +23,7 @@ void add_access_flags(CLI::App& command, AccessFlags& flags, const std::string& 
   const auto add = [&command](const char* flag, std::string& value, const char* type, const std::string& help) {
     return command.add_option(flag, value, help)->type_name(type);
   };
-  add("--connect", flags.connect, "HOST:PORT,...", "HTTP addresses of nodes")
+  add("--connect,--endpoints", flags.connect, "HOST:PORT,...", "HTTP addresses of nodes")
       ->envname(variables + "_CONNECT")
       ->capture_default_str();
   add("--user", flags.user, "NAME", "The user to log in as, if there is a password")->capture_default_str();
@@ -28,6 +33,14 @@ void add_access_flags(CLI::App& command, AccessFlags& flags, const std::string& 
   add("--tls-ca", flags.tls.ca, "FILE", "Authority that signs the nodes' certificates; with it, connections use TLS");
   add("--tls-cert", flags.tls.certificate, "FILE", "Certificate for nodes that want one from their clients");
   add("--tls-key", flags.tls.key, "FILE", "Private key of --tls-cert");
+  // The variables of fluxctl are the defaults, so flags, own variables and a configuration file win.
+  for (const auto& [variable, value] : {std::pair("FLUXCTL_ENDPOINTS", &flags.connect),
+                                        {"FLUXCTL_USER", &flags.user},
+                                        {"FLUXCTL_TLS_CA", &flags.tls.ca},
+                                        {"FLUXCTL_TLS_CERT", &flags.tls.certificate},
+                                        {"FLUXCTL_TLS_KEY", &flags.tls.key}}) {
+    if (const std::string given = variable_of(variable); !given.empty()) *value = given;
+  }
 }
 
 Result<Access> open_access(const AccessFlags& flags, const std::string& variables) {
@@ -37,6 +50,8 @@ Result<Access> open_access(const AccessFlags& flags, const std::string& variable
   if (access.nodes.empty()) return invalid_argument("--connect names no node");
   FLUX_TRY(access.network, client::open_network(flags.tls));
   FLUX_TRY(access.password, read_password(flags.password_file, (variables + "_PASSWORD").c_str()));
+  if (!access.password.empty()) return access;
+  FLUX_TRY(access.password, read_password(variable_of("FLUXCTL_PASSWORD_FILE"), "FLUXCTL_PASSWORD"));
   return access;
 }
 

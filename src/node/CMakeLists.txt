@@ -10,13 +10,14 @@ flux_library(node
     upkeep/load_rows.cc upkeep/monitor_service.cc upkeep/removal_notices.cc upkeep/replication_service.cc
     upkeep/restore_service.cc upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc
     upkeep/scrub_service.cc upkeep/snapshot_bytes.cc upkeep/piece_order.cc erasing_scripts.cc
+    upkeep/change_notes.cc upkeep/quota_ledger.cc upkeep/quota_service.cc
   DEPS node_control node_replica node_storage net client ctrl kv types wal api env base)
 
 target_compile_definitions(flux_node PRIVATE FLUX_VERSION="${PROJECT_VERSION}")
 
 flux_test(node
   SOURCES cluster_clock_test.cc memory_pressure_test.cc node_test.cc
-    upkeep/cut_judge_test.cc upkeep/piece_order_test.cc
+    upkeep/cut_judge_test.cc upkeep/piece_order_test.cc upkeep/quota_ledger_test.cc
   DEPS node env_testing)
 
 flux_fuzz(node_message message_fuzz.cc DEPS node)

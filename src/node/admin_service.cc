@@ -15,12 +15,15 @@
 #include "node/readiness.h"
 #include "node/roll_call.h"
 #include "node/storage/engines.h"
+#include "node/upkeep/change_notes.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
 #include "node/version.h"
 
 namespace flux::node {
 namespace {
+
+constexpr Micros kUseWait = Millis(1'000);
 
 // New nodes do not raise the replication by themselves, and operators expect three nodes to survive the loss of one.
 void warn_of_few_copies(const ctrl::Config& config, const api::Topology& topology, std::vector<std::string>& warnings) {
@@ -136,6 +139,13 @@ class LoopAdminService final : public api::AdminService {
     return found == policies.end() ? api::EvictionPolicy::kNoEviction : found->second;
   }
 
+  std::vector<api::QuotaUse> quotas() const override {
+    std::vector<api::QuotaUse> all;
+    for (const auto accounts = shared_.admission.quotas().accounts.get(); const auto& [id, account] : *accounts)
+      all.push_back(account->describe());
+    return all;
+  }
+
   void status(api::StatusDone done) override {
     auto status = std::make_shared<api::NodeStatus>(describe());
     gather(0, status, std::move(done));
@@ -228,6 +238,7 @@ class LoopAdminService final : public api::AdminService {
     on_control_loop([this, change = std::move(change), done = std::move(done)]() mutable {
       const Result<ctrl::Command> command = to_command(change, *parts_.controller.cluster_state());
       if (!command.ok()) return back(std::move(done), api::ClusterReply{.status = command.status()});
+      if (std::holds_alternative<api::SettingChange>(command->body)) return try_setting(*command, std::move(done));
       parts_.upkeep.replication->prepare(*command, [this, command, done = std::move(done)](Status status) mutable {
         if (!status.ok()) return back(std::move(done), api::ClusterReply{.status = std::move(status)});
         submit(*command, parts_.workers.owner(kControlGroup).loop().now() + shared_.options.request_timeout / 2,
@@ -472,6 +483,35 @@ class LoopAdminService final : public api::AdminService {
     }
     back(std::move(done), std::move(reply));
   }
+  // Stores a setting unless a node objects. This and the next function run on the loop of group 0.
+  void try_setting(const ctrl::Command& command, api::ClusterReplyDone done) {
+    const auto& change = std::get<api::SettingChange>(command.body);
+    parts_.upkeep.monitor->survey({.trial = change}, [this, command, change,
+                                                      done = std::move(done)](const api::Survey& survey) mutable {
+      Result<std::string> note = note_on_setting(change, survey);
+      if (!note.ok()) return back(std::move(done), api::ClusterReply{.status = note.status()});
+      submit(command, MonoTime(), [note = *std::move(note), done = std::move(done)](api::ClusterReply reply) mutable {
+        reply.note = std::move(note);
+        done(std::move(reply));
+      });
+    });
+  }
+
+  // Answers the change of a quota once its keyspace is measured.
+  void await_use(const std::string& keyspace, MonoTime until, api::ClusterReply reply, api::ClusterReplyDone done) {
+    env::Loop& loop = parts_.workers.owner(kControlGroup).loop();
+    for (const api::QuotaUse& use : quotas()) {
+      if (use.keyspace != keyspace) continue;
+      reply.note = note_on_quota(use);
+      if (use.is_complete || loop.now() >= until) break;
+      loop.call_after(kUseWait / 50, [this, keyspace, until, reply, done = std::move(done)]() mutable {
+        await_use(keyspace, until, std::move(reply), std::move(done));
+      });
+      return;
+    }
+    back(std::move(done), std::move(reply));
+  }
+
   // Runs on the loop of group 0. A command that is refused while a group is settling is tried again for a while,
   // because settling takes only a moment.
   void submit(const ctrl::Command& command, MonoTime until, api::ClusterReplyDone done) {
@@ -486,6 +526,8 @@ class LoopAdminService final : public api::AdminService {
         return;
       }
       api::ClusterReply reply = to_reply(std::move(outcome));
+      if (const auto* quota = std::get_if<ctrl::SetQuota>(&command.body); quota != nullptr && reply.status.ok())
+        return await_use(quota->wanted.keyspace, loop.now() + kUseWait, std::move(reply), std::move(done));
       const auto* removal = std::get_if<ctrl::RemoveNode>(&command.body);
       if (code != ErrorCode::kOk || removal == nullptr) return back(std::move(done), std::move(reply));
       await_left(removal->node, loop.now() + shared_.options.request_timeout / 2, std::move(reply), std::move(done));

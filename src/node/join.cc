@@ -24,11 +24,12 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
   using Done = absl::AnyInvocable<void(Result<JoinTicket>)>;
   enum class Attempts : uint8_t { kOne, kUntilTimeout };
   Joining(env::Loop& loop, env::Network& network, std::vector<env::Address> nodes, std::string name, Attempts attempts,
-          Done done)
+          Done done, std::optional<api::AddNode> addition = {})
       : loop_(loop),
         network_(network),
         nodes_(std::move(nodes)),
         name_(std::move(name)),
+        addition_(std::move(addition)),
         tries_once_(attempts == Attempts::kOne),
         done_(std::move(done)),
         deadline_(loop.now() + kTimeout) {}
@@ -74,7 +75,8 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
     net::FrameWriter frame(stream_->outbox());
     frame.message(net::kHelloType, 0,
                   net::encode_hello({.cluster = {}, .node = kNobody, .name = name_, .peer_address = {}}));
-    frame.message(static_cast<uint8_t>(PeerMessage::kJoin), 1, write_fields(JoinCall{.name = name_}));
+    frame.message(static_cast<uint8_t>(addition_ ? PeerMessage::kEnroll : PeerMessage::kJoin), 1,
+                  addition_ ? write_fields(EnrollCall{*addition_}) : write_fields(JoinCall{.name = name_}));
     frame.finish();
     stream_->wrote();
     // The node may lose its power before it can answer.
@@ -123,6 +125,7 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
   env::Network& network_;
   const std::vector<env::Address> nodes_;
   const std::string name_;
+  const std::optional<api::AddNode> addition_;
   const bool tries_once_;
   Done done_;
   const MonoTime deadline_;
@@ -136,9 +139,10 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
 }  // namespace
 
 std::shared_ptr<void> ask_to_join(env::Loop& loop, env::Network& network, const std::vector<env::Address>& nodes,
-                                  const std::string& name, absl::AnyInvocable<void(Result<JoinTicket>)> done) {
-  auto joining =
-      std::make_shared<Joining>(loop, network, nodes, name, Joining::Attempts::kUntilTimeout, std::move(done));
+                                  const std::string& name, absl::AnyInvocable<void(Result<JoinTicket>)> done,
+                                  std::optional<api::AddNode> addition) {
+  auto joining = std::make_shared<Joining>(loop, network, nodes, name, Joining::Attempts::kUntilTimeout,
+                                           std::move(done), std::move(addition));
   joining->attempt();
   return joining;
 }

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "api/cluster.h"
 #include "env/net.h"
 #include "node/storage/identity.h"
 
@@ -13,10 +14,11 @@ namespace flux::node {
 
 // Asks the nodes of the cluster, one after the other, for the identity of the node `name`. Gives up after about ten
 // seconds. `done` is called once, on `loop`. Keep the returned object until then. kNotFound: no node of this name was
-// added. kUnavailable: no node answered.
+// added. kUnavailable: no node answered. With `addition`, a node that is not known adds itself.
 [[nodiscard]] std::shared_ptr<void> ask_to_join(env::Loop& loop, env::Network& network,
                                                 const std::vector<env::Address>& nodes, const std::string& name,
-                                                absl::AnyInvocable<void(Result<JoinTicket>)> done);
+                                                absl::AnyInvocable<void(Result<JoinTicket>)> done,
+                                                std::optional<api::AddNode> addition = {});
 
 // kDataLoss if the cluster has met another directory under the ticket's node id.
 Status check_is_unused(const JoinTicket& ticket, const std::string& name);

@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "api/survey.h"
 #include "node/control/recovery_calls.h"
 #include "node/control/shard_load.h"
 #include "node/peer_messages.h"
@@ -14,6 +15,7 @@
 #include "node/storage/identity.h"
 #include "node/storage/replica_list.h"
 #include "node/upkeep/cut_judge.h"
+#include "node/upkeep/quota_ledger.h"
 #include "node/upkeep/scrub_messages.h"
 
 namespace {
@@ -81,6 +83,12 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       break;
     case 4:
       one_spelling<JoinCall>(bytes);
+      one_spelling<EnrollCall>(bytes);
+      one_spelling<QuotaReport>(bytes);
+      one_spelling<QuotaReply>(bytes);
+      one_spelling<api::SurveyRequest>(bytes);
+      one_spelling<api::NodeDetails>(bytes);
+      one_spelling<api::StoredSettings>(bytes);
       break;
     case 5:
       one_spelling<JoinReply>(bytes);

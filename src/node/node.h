@@ -12,6 +12,7 @@
 #include "api/cluster_map.h"
 #include "api/kv_service.h"
 #include "api/slot_owners.h"
+#include "api/traffic.h"
 #include "api/users.h"
 #include "node/options.h"
 #include "node/storage/identity.h"
@@ -56,6 +57,9 @@ class Node {
   virtual env::Address peer_address() const = 0;
   virtual const Identity& identity() const = 0;
   virtual NodeStats stats() const = 0;
+  virtual api::Traffic& traffic() = 0;
+  // Takes over the options of the type Live.
+  virtual void set_live_options(const NodeOptions& options) = 0;
   // See NodeOptions::memory_bytes_max.
   virtual Status check_memory() const = 0;
   virtual uint64_t memory_bytes_max() const = 0;

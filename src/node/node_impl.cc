@@ -100,7 +100,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
 Status NodeImpl::open_storage() {
   admission_ = std::make_unique<Admission>(options_.memory_bytes_max, options_.system_memory_bytes_max);
   if (auto& make = world_.scripting.make_engine) {
-    make = [this, plain = std::move(make)] { return guard_disk(plain(), *admission_); };
+    make = [this, plain = std::move(make)] { return guard_space(plain(), *admission_); };
   }
   const wal::Options wal_options{.store_id = wal::StoreId(identity_.store),
                                  .segment_bytes = options_.wal_segment_bytes,
@@ -233,12 +233,16 @@ void NodeImpl::start_upkeep() {
                           .controller = *controller_,
                           .router = *routers_.at(workers_.index_of(kControlGroup)),
                           .leaders = leaders_};
+  const auto check_readiness = [this](api::ChecksDone done) {
+    admin(workers_.index_of(kControlGroup)).readiness(std::move(done));
+  };
   upkeep_ = {.backup = make_backup_service(parts),
              .restore = make_restore_service(parts),
              .recovery = make_recovery_service(parts),
              .scrub = make_scrub_service(parts),
              .replication = std::make_shared<ReplicationService>(parts),
-             .monitor = std::make_shared<MonitorService>(parts)};
+             .monitor = std::make_shared<MonitorService>(parts, check_readiness),
+             .quotas = make_quota_service(parts)};
 }
 
 void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
@@ -257,6 +261,13 @@ void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
     Worker& worker = workers_.at(i);
     worker.loop().post([&worker, cluster_state] { worker.set_cluster_state(cluster_state); });
   }
+  upkeep_.quotas->on_cluster_state();
+  const uint64_t revision = controller_->state().settings.revision;
+  if (!world_.on_settings || std::exchange(told_settings_, revision) == revision) return;
+  // The process may not have its doors yet.
+  workers_.owner(kControlGroup).loop().post([this] {
+    world_.on_settings(identity_.node, controller_->state().settings);
+  });
 }
 
 // A removed node stays in the registry while it is a member of group 0: its vote may be needed to commit its removal.
@@ -279,6 +290,15 @@ void NodeImpl::report_load(const LoadReport& report) {
   const NodeId leader = worker.find(kControlGroup)->core().leader();
   if (leader == identity_.node) return controller_->on_load(report);
   if (leader != kNobody) worker.call(leader, PeerMessage::kLoadReport, encode_load_report(report), [](const auto&) {});
+}
+
+void NodeImpl::set_live_options(const NodeOptions& options) {
+  options_.move_bytes_per_second = options.move_bytes_per_second;
+  options_.split_bytes = options.split_bytes;
+  options_.split_operations = options.split_operations;
+  options_.lost_after = options.lost_after;
+  options_.snapshot_log_bytes = options.snapshot_log_bytes;
+  options_.log_keep_bytes = options.log_keep_bytes;
 }
 
 NodeStats NodeImpl::stats() const {

@@ -45,6 +45,8 @@ class NodeImpl final : public Node {
   env::Address peer_address() const override { return acceptor_->local(); }
   const Identity& identity() const override { return identity_; }
   NodeStats stats() const override;
+  api::Traffic& traffic() override { return admission_->quotas().traffic; }
+  void set_live_options(const NodeOptions& options) override;
   Status check_memory() const override { return admission_->check_memory(false); }
   uint64_t memory_bytes_max() const override { return admission_->memory_bytes_max(); }
   void set_memory_bytes_max(uint64_t bytes) override {
@@ -74,6 +76,7 @@ class NodeImpl final : public Node {
 
   World world_;
   NodeOptions options_;
+  uint64_t told_settings_ = 0;  // the revision that World::on_settings has got
   const MonoTime started_;
   std::atomic<bool> draining_ = false;
   MemoryPressure pressure_;

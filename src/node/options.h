@@ -18,6 +18,8 @@
 namespace flux::api {
 struct Sample;  // api/survey.h
 struct NodeReport;
+struct NodeDetails;
+struct SurveyRequest;
 }  // namespace flux::api
 
 namespace flux::engine {
@@ -51,13 +53,13 @@ struct NodeOptions : StorageOptions, ControlOptions {
   uint64_t snapshot_chunk_bytes = 256_KiB;
   // A replica takes a snapshot and shortens its log after applying this much. If the last snapshot of the memory engine
   // was more than twice as large, the next one is taken after half its size.
-  uint64_t snapshot_log_bytes = 128_MiB;
+  Live<uint64_t> snapshot_log_bytes = 128_MiB;
   // It also does so after entries that have taken this long to apply, if the state is small. Otherwise after up to five
   // times as long, or as long as loading the state takes.
   Micros snapshot_work = Millis(1'000);
   // The log may be this much longer than usual, to keep entries that a backup has yet to fetch. In a cluster with
   // standbys or sites, also those that a silent replica lacks.
-  uint64_t log_keep_bytes = 1_GiB;
+  Live<uint64_t> log_keep_bytes = 1_GiB;
 };
 
 // What only the process around a node can measure.
@@ -100,6 +102,12 @@ struct World {
   env::Loop* watch_loop = nullptr;  // has a thread of its own, for busy_notices.h; null: the node sends none
   // Gets the requests of Node::call_door(), on any loop. `done` may run on any thread. May be null.
   std::function<void(NodeId from, std::string request, api::CallDone done)> on_door_call = nullptr;
+  // These three run on the loop of group 0, and may be null. This one adds what the process knows to a report.
+  std::function<void(const api::SurveyRequest&, api::NodeDetails&)> add_details = nullptr;
+  // Gets the settings after they have changed. They may be old ones while the node starts.
+  std::function<void(NodeId self, const api::StoredSettings&)> on_settings = nullptr;
+  // Learns that a node at `address` has asked to be added.
+  std::function<void(const api::AddNode&, const std::string& address, const Status& outcome)> on_enrolled = nullptr;
 };
 
 }  // namespace flux::node

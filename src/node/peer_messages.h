@@ -46,6 +46,8 @@ enum class PeerMessage : uint8_t {
   kDisk = net::kFirstUserType + 23,          // call: DiskNotice -> status
   kBusy = net::kFirstUserType + 24,          // call: nothing -> nothing (node/busy_notices.h)
   kDoor = net::kFirstUserType + 25,          // call: a request between the doors of nodes -> status, its answer
+  kQuotas = net::kFirstUserType + 26,        // call: QuotaReport (node/upkeep/quota_ledger.h) -> status, QuotaReply
+  kEnroll = net::kFirstUserType + 27,        // call: EnrollCall -> status, JoinReply
 };
 
 // The bodies below are written and read by their fields (base/fields.h).
@@ -118,6 +120,14 @@ struct VersionReply {
 struct JoinCall {
   std::string name;
   static void fields(auto& self, auto& io) { io(self.name); }
+};
+
+// As JoinCall, but first adds the node if the cluster has none of its name.
+struct EnrollCall {
+  api::AddNode node;
+  static void fields(auto& self, auto& io) {
+    io(self.node.name, self.node.peer_address, self.node.cores, self.node.role);
+  }
 };
 
 struct JoinReply {

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/probe.h"
 #include "node/busy_notices.h"
+#include "node/control/cluster_view.h"
 #include "node/control/shard_source.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
@@ -144,7 +145,7 @@ Status PeerServer::check_member(const net::Hello& theirs) {
 Status PeerServer::on_peer_message(const Connection& connection, const net::FrameMessage& message) {
   const NodeId from = connection->peer().node;
   const auto type = static_cast<PeerMessage>(message.type);
-  if (from == kNobody && type != PeerMessage::kJoin) {
+  if (from == kNobody && type != PeerMessage::kJoin && type != PeerMessage::kEnroll) {
     return Status(ErrorCode::kPrecondition, "a node without identity may only ask to join");
   }
   // The connection may be older than the fence.
@@ -189,6 +190,10 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
       return on_snapshot_chunk(connection, message);
     case PeerMessage::kJoin:
       return on_join(connection, message);
+    case PeerMessage::kEnroll:
+      return on_enroll(connection, message);
+    case PeerMessage::kQuotas:
+      return on_upkeep(connection, message, *upkeep_.quotas);
     case PeerMessage::kVersions:
       return on_versions(connection, message);
     case PeerMessage::kBackup:
@@ -483,7 +488,7 @@ Status PeerServer::on_join(const Connection& connection, const net::FrameMessage
     answer.status(
         Status(ErrorCode::kNotFound,
                fmt::format("no node called '{}' has been added to this cluster; run 'fluxctl node add {}=HOST:"
-                           "PORT' first",
+                           "PORT' first, or start it with --join-as",
                            call.name, call.name)));
     return {};
   }
@@ -491,6 +496,29 @@ Status PeerServer::on_join(const Connection& connection, const net::FrameMessage
   encode_status(body, {});
   body += write_fields(reply);
   answer(std::move(body));
+  return {};
+}
+
+Status PeerServer::on_enroll(const Connection& connection, const net::FrameMessage& message) {
+  FLUX_TRY(const EnrollCall call, read_fields<EnrollCall>(message.body, "a call to enroll"));
+  FLUX_RETURN_IF_ERROR(env::Address::parse(call.node.peer_address).status());
+  const bool is_known = std::ranges::count(shared_.registry.all(), call.node.name, &api::NodeRecord::name) > 0;
+  if (is_known || call.node.name != connection->peer().name || shared_.known_peers.stored_fence().is_open()) {
+    const std::string plain = write_fields(JoinCall{call.node.name});
+    net::FrameMessage join = message;
+    join.body = plain;
+    return on_join(connection, join);
+  }
+  const Answer answer(connection, message.request_id);
+  workers_.on_owner(kControlGroup, connection->loop(), [this, call, from = connection->address(), answer] {
+    const Result<ctrl::Command> add = to_command({.request = call.node, .expected = {}}, *controller_.cluster_state());
+    if (!add.ok()) return answer.status(add.status());
+    controller_.submit_and_see(*add, [&world = shared_.world, call, from, answer](const ctrl::Outcome& outcome) {
+      if (world.on_enrolled) world.on_enrolled(call.node, from, outcome.status);
+      answer.status(outcome.status.ok() ? Status(ErrorCode::kUnavailable, "the node was added; ask again")
+                                        : outcome.status);
+    });
+  });
   return {};
 }
 

@@ -44,6 +44,7 @@ class PeerServer final : public net::PeerReceiver {
   Status on_snapshot_open(const Connection& connection, const net::FrameMessage& message);
   Status on_snapshot_chunk(const Connection& connection, const net::FrameMessage& message);
   Status on_join(const Connection& connection, const net::FrameMessage& message);
+  Status on_enroll(const Connection& connection, const net::FrameMessage& message);
   Status on_versions(const Connection& connection, const net::FrameMessage& message);
   Status on_upkeep(const Connection& connection, const net::FrameMessage& message, UpkeepService& service);
   Status on_disk(const Connection& connection, const net::FrameMessage& message);

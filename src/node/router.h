@@ -164,6 +164,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   Lanes lanes_;
   std::vector<std::unique_ptr<WriteRun>> runs_;  // not sent yet; at most one for each group
   std::set<GroupId> takes_runs_;                 // the groups that have answered one
+  Published<QuotaAccounts>::Reader accounts_{worker_.admission().quotas().accounts};
   std::map<uint64_t, Waiting> waiting_;
   size_t waiting_bytes_ = 0;
   uint64_t next_number_ = 1;

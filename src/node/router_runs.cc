@@ -12,6 +12,12 @@ namespace {
 // With more groups than this, runs would be too short to pay for the search.
 constexpr size_t kOpenRunsMax = 32;
 
+// One new key would then fail the whole run.
+bool lacks_keys(const QuotaAccounts& accounts, KeyspaceId keyspace) {
+  const auto found = accounts.find(keyspace);
+  return found != accounts.end() && found->second->lacks_keys();
+}
+
 }  // namespace
 
 std::optional<GroupId> Router::group_for_run(api::KeyspaceRef keyspace, std::string_view key) const {
@@ -25,6 +31,7 @@ bool Router::join_run(const api::WriteRequest& request, api::WriteDone& done) {
   // One value that is taken would fail the whole run.
   const std::set<KeyspaceId>& guarded = worker_.cluster_state()->with_unique_index;
   if (!guarded.empty() && guarded.contains(request.keyspace.id)) return false;
+  if (!worker_.cluster_state()->quotas.empty() && lacks_keys(accounts_.get(), request.keyspace.id)) return false;
   const GroupId group = client::single_group(routes(), request);
   if (group == kNoGroup) return false;
   const auto open = std::ranges::find(runs_, group, &WriteRun::group);

@@ -194,7 +194,8 @@ void Snapshots::keep_log(const ClusterState& cluster_state) {
   if (backups.empty() && !for_silent && !keeps_log_) return;
   const uint64_t usual = parts_.is_in_memory() ? log_growth(parts_.shared.admission.memory_used()) : 0;
   const uint64_t bytes = parts_.shared.wal.stats().segments_live * parts_.options().wal_segment_bytes;
-  const bool has_room = bytes <= parts_.options().log_keep_bytes + std::max(usual, parts_.options().snapshot_log_bytes);
+  const bool has_room =
+      bytes <= parts_.options().log_keep_bytes + std::max(usual, parts_.options().snapshot_log_bytes.get());
   keeps_log_ = for_silent;
   for (const auto& [id, replica] : parts_.replicas.all()) {
     replica->facts().keeps_log_for_silent = for_silent && has_room;

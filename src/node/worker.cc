@@ -375,8 +375,9 @@ void Worker::halted(Replica& replica, const Status& why) {
 }
 
 void Worker::count_copied(uint64_t bytes) {
-  if (options().move_bytes_per_second == 0) return;
-  const uint64_t share = std::max<uint64_t>(options().move_bytes_per_second / shared_.world.loops.size(), 1);
+  const uint64_t rate = options().move_bytes_per_second;
+  if (rate == 0) return;
+  const uint64_t share = std::max<uint64_t>(rate / shared_.world.loops.size(), 1);
   const uint64_t micros = bytes * 1'000'000 / share;
   copies_from_ = std::max(copies_from_, loop_.now()) + Micros(static_cast<int64_t>(micros));
 }

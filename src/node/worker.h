@@ -82,6 +82,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   // --- ReplicaHost and ReconcilerHost, also used by others
   env::Loop& loop() override { return loop_; }
   WallMillis wall_now() override { return parts_.wall_now(); }
+  Admission& admission() override { return shared_.admission; }
   void wake(Replica& replica) override { replicas_.wake(replica); }
   void forward_write(const WriteForward& write, PeerReply reply) override;
   const ClusterStatePtr& cluster_state() const override { return cluster_state_; }
@@ -99,7 +100,6 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
  private:
   // --- ReplicaHost
   const ReplicaOptions& replica_options() const override { return shared_.options; }
-  Admission& admission() override { return shared_.admission; }
   const Scripting& scripting() const override { return shared_.world.scripting; }
   api::ScriptEngine& script_engine() override {
     if (script_engine_ == nullptr) script_engine_ = scripting().make_engine();

@@ -3,7 +3,8 @@ flux_library(server
     index_calls.cc index_groups.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc
     access/secret.cc access/subnet.cc access/user_table.cc
-  DEPS commands doctor index types acl api env base
+    access/audit_line.cc access/audit_log.cc audited_requests.cc dry_run.cc operations.cc paced_kv.cc
+  DEPS admin commands doctor index types acl api env base
   USES absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json OpenSSL::Crypto)
 foreach(door resp http grpc wire)
   add_subdirectory(${door})
@@ -11,6 +12,7 @@ endforeach()
 
 flux_test(server
   SOURCES change_json_test.cc open_feed_test.cc read_as_of_test.cc access/access_test.cc http/browser_test.cc
+    access/audit_log_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc resp/command_table_test.cc resp/parser_test.cc
     resp/resp_test.cc resp/users_test.cc resp/cluster/cluster_map_test.cc resp/cluster/cluster_test.cc
     resp/keys/scan_test.cc resp/pipeline/positions_test.cc resp/pipeline/runs_test.cc resp/pubsub/pubsub_test.cc

@@ -3,6 +3,7 @@
 
 #include "commands/tree_call.h"
 #include "server/access/principal.h"
+#include "server/audited_requests.h"
 #include "server/find_keyspace.h"
 #include "server/loop_services.h"
 
@@ -21,13 +22,18 @@ class DoorCall : public commands::TreeCall {
       : TreeCall(keyspace, keyspace.is_default() ? api::kDefaultKeyspaceName : name),
         services_(services),
         principal_(principal) {}
-  ~DoorCall() = default;
+  ~DoorCall() { line_.end_as("failed: not sent"); }
+
+  // Wraps the callback of the command's request.
+  auto audited(auto done) { return with_audit(std::move(line_), std::move(done)); }
 
   const LoopServices& services_;
 
  private:
   Status admit(const commands::Command& command, commands::Arguments words) final {
-    return principal_.check(use_of(command, words));
+    FLUX_RETURN_IF_ERROR(principal_.check(use_of(command, words)));
+    line_ = audit_command(principal_, command, words, keyspace_name());
+    return {};
   }
   WallMillis wall_now() const final { return services_.loop->wall_now(); }
   bool may_select(std::string_view database) final {
@@ -43,6 +49,7 @@ class DoorCall : public commands::TreeCall {
   }
 
   access::Principal& principal_;
+  access::AuditLine line_;
 };
 
 }  // namespace flux::server

@@ -60,6 +60,19 @@ void add_unknown_nodes(doctor::Facts& facts) {
   }
 }
 
+std::vector<std::string> function_writers(const access::UserTable& users) {
+  std::vector<std::string> names;
+  for (const auto& [name, account] : users.all()) {
+    const auto may = [&user = account->user](const char* command) {
+      return user.may({.command = acl::find_command(command)});
+    };
+    const bool is_administrator = may("acl|setuser") || may("flux.restore");
+    if (account->rules().on && !is_administrator && (may("function|load") || may("function|restore")))
+      names.push_back(name);
+  }
+  return names;
+}
+
 // The status, the cluster, the reports and the streams are asked for at the same time.
 class FactGatherer : public std::enable_shared_from_this<FactGatherer> {
  public:
@@ -68,9 +81,12 @@ class FactGatherer : public std::enable_shared_from_this<FactGatherer> {
 
   void start() {
     const auto self = shared_from_this();
+    facts_.quotas = services_.admin->quotas();
+    if (services_.access != nullptr) facts_.function_writers = function_writers(*services_.access->table());
     services_.admin->status([self](const api::NodeStatus& status) {
       self->facts_.now = status.now;
       self->facts_.self = status.node_id;
+      self->facts_.is_being_founded = status.groups.size() == 1 && status.groups.front().last_index == Index();
       self->facts_.version = status.cluster_version;
       if (status.upkeep != nullptr) self->facts_.upkeep = *status.upkeep;
       self->end_part({});

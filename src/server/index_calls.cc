@@ -307,6 +307,13 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
 
 void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, const access::Principal& principal,
                 IndexCall call, IndexDone done) {
+  const auto* const drop = std::get_if<DropIndex>(&call.what);
+  if (drop != nullptr || std::holds_alternative<CreateIndex>(call.what)) {
+    const std::string details =
+        fmt::format("{}{} in keyspace {}", call.name, drop != nullptr && drop->deletes_keys ? " DD" : "",
+                    call.keyspace.empty() ? api::kDefaultKeyspaceName : call.keyspace);
+    done = with_audit(principal.audit(drop != nullptr ? "FT.DROPINDEX" : "FT.CREATE", details), std::move(done));
+  }
   if (principal.caller() == nullptr) {
     return std::make_shared<IndexJob>(loop, kv, admin, principal, std::move(call), std::move(done))->start();
   }

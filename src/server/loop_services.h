@@ -15,6 +15,13 @@
 #include "server/relay.h"
 #include "server/request_times.h"
 
+namespace flux::api {
+struct Traffic;
+}
+namespace flux::commands {
+class Table;
+}
+
 namespace flux::server {
 
 // `kv` and `admin` belong to the loop.
@@ -37,6 +44,8 @@ struct LoopServices {
   RequestTimes* times = nullptr;  // of this door on this loop; may be null
   // Of the reads whose clients name no level. Null: the store decides. The wire protocol does without.
   const ReadLevel* default_level = nullptr;
+  api::Traffic* traffic = nullptr;                // belongs to all loops; null: no keyspace has a rate
+  const commands::Table* all_commands = nullptr;  // all that the RESP door has; null in a gateway
 };
 
 }  // namespace flux::server

@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "base/types.h"
+#include "server/access/audit_line.h"
 #include "server/access/authorization.h"
 #include "server/access/user_table.h"
 
@@ -43,6 +44,7 @@ using CallerPtr = std::shared_ptr<Caller>;
 class Proxy {
  public:
   virtual ~Proxy() = default;
+  virtual access::AuditLog* audit_log() { return nullptr; }
   virtual CallerPtr anonymous() = 0;
   // As access::Access::log_in(); also kUnavailable. The account of the caller is not null.
   using LoggedIn = absl::AnyInvocable<void(Result<CallerPtr>)>;

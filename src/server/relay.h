@@ -28,6 +28,9 @@ struct RelayRequest {
   static void fields(auto& self, auto& io) { io(self.subscriber, self.words); }
 };
 
+// Asks for the rates of the keyspaces that have one, as a map by their ids. Since cluster version 3.
+inline constexpr std::string_view kRelayedRates = "flux.rates";
+
 using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;
 
 // The end of a gateway, for one user. Requests reach the node in order. `done` runs in a later turn.

@@ -78,14 +78,15 @@ class Repository:
 
 
 def metrics_after_backup_and_scrub(cluster):
-    """Some metrics appear only after a backup or a scrub. Returns those of the first node."""
+    """Some metrics appear only after a backup or a scrub, or with a quota. Returns those of the first node."""
+    cluster.ctl("quota", "set", "default", "--bytes", "1GiB")
     with Repository() as repository:
         repository.create(cluster)
     cluster.ctl("scrub", "now")
 
     def metrics():
         return http("GET", cluster.nodes[0].http, "/metrics")[1]
-    wait_for("the metrics", lambda: all(f"fluxkv_{each}_age" in metrics() for each in ("backup", "group_scrub")))
+    wait_for("the metrics", lambda: all(f"fluxkv_{each}" in metrics() for each in ("backup_age", "group_scrub_age", "quota")))
     return metrics()
 
 

@@ -267,7 +267,9 @@ def test_a_gateway_gives_final_refusals_as_a_node_does():
 
         client.set("k", "v")
         assert gateway.ask("GET", "/kv/k?at=1").status == 412
-        assert gateway.ask("POST", "/command", '["SET", "k", "w"]', If_Match='"1"').status == 400
+        assert gateway.ask("POST", "/command", '["SET", "k", "w"]', If_Match='"1"').status == 412
+        for words in ('["GET", "k"]', '["MSET", "k", "w", "l", "w"]'):
+            assert gateway.ask("POST", "/command", words, If_Match='"1"').status == 400
         assert client.get("k") == b"v"
         described = json.loads(gateway.ask("GET", "/openapi.json").body)["paths"]["/command"]["post"]
         assert described["requestBody"]["content"]["application/json"]["schema"]["type"] == "array"

@@ -235,7 +235,7 @@ def test_each_request_has_the_rights_of_its_own_user():
 
             # The node holds failed logins against the client who guesses, not against the gateway.
             assert gateway.ask("GET", "/kv/a", on=gateway.connect("127.0.0.9"), **basic("eve", "guess")).status == 401
-            wait_for("line in the log", lambda: "'eve' from 127.0.0.9:" in cluster.nodes[0].log.read_text())
+            wait_for("line in the log", lambda: "'(no such user)' from 127.0.0.9:" in cluster.nodes[0].log.read_text())
             assert not any(secret in gateway.log.read_text() for secret in ("first", "guess"))
             shared.close()
 

@@ -101,17 +101,6 @@ def test_who_waits_for_a_cancelled_plan_is_told():
             assert waiting.returncode != 0 and "cancelled" in error, (waiting.returncode, error)
 
 
-def test_a_node_may_stop_only_while_the_others_are_ready():
-    with Cluster(3, flags=["--groups", "2"]) as cluster:
-        assert "n1 may stop" in cluster.ctl("health", "--without", "n1", "--wait")
-        cluster.nodes[2].kill()
-        wait_for("a refusal", lambda: "need n1: 0, 1, 2" in cluster.ctl("health", "--without", "n1", ok=False))
-        cluster.ctl("health", "--without", "n3", "--wait")
-        cluster.nodes[2].start()
-        cluster.ctl("health", "--without", "n1", "--wait")
-        assert cluster.nodes[2].ready()
-
-
 def test_sigterm_hands_over_and_loses_nothing():
     with Cluster(3) as cluster:
         leader = cluster.leader()

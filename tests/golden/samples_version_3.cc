@@ -26,6 +26,8 @@ Samples samples_of_version_3() {
       {"request/offer", with_offer},
       {"lineage/term", lineage},
       {"controller/command/52", ctrl::encode_command({{}, ctrl::UndrainNode{NodeId(7)}})},
+      {"controller/command/53", ctrl::encode_command({{}, ctrl::SetQuota{{.keyspace = "k", .bytes = 9, .rate = 0}}})},
+      {"controller/command/54", ctrl::encode_command({{}, api::SettingChange{NodeId(2), "move-rate", "1MiB"}})},
       {"shard/command/22", kv::encode(kv::AddShards{ConfigNum(3), ConfigNum(2), {{ShardId(4), {"a", "b"}}}})},
       {"shard/command/18/missing_and_empty",
        kv::encode(

@@ -3,6 +3,7 @@
 #include <absl/strings/escaping.h>
 #include <fmt/core.h>
 
+#include <fmt/format.h>
 #include <algorithm>
 #include <map>
 #include <optional>
@@ -47,6 +48,12 @@ Result<json::object> parse_object(const std::string& body) {
   json::value value = json::parse(body, error);
   if (error || !value.is_object()) return Status(ErrorCode::kCorruption, "the node's answer is not a JSON object");
   return value.get_object();
+}
+
+Status check_none_is_missing(const std::vector<std::string>& nodes) {
+  if (nodes.empty()) return {};
+  std::fflush(stdout);
+  return {ErrorCode::kUnavailable, fmt::format("this is incomplete: no answer from {}", fmt::join(nodes, ", "))};
 }
 
 Status show_json(const json::value& value) {

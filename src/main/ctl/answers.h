@@ -28,6 +28,8 @@ Result<json::object> parse_object(const std::string& body);
 
 // Prints one line. Always OK.
 Status show_json(const json::value& value);
+// An error that names these nodes, unless there are none. Call it after showing what the others have said.
+Status check_none_is_missing(const std::vector<std::string>& nodes);
 // A number or an id as a cell of a table.
 std::string cell(const auto& value) { return fmt::format("{}", value); }
 

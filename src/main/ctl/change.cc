@@ -69,6 +69,8 @@ void add_field(CLI::App& command, const std::string& name, const json::object& p
       if (value != 0 || !skips_zero) body[name] = value;
     };
     option = command.add_option_function<uint64_t>(spelled, take, help);
+    if (name == "bytes") option->type_name("SIZE");
+    option->check([](const std::string& text) { return text.starts_with('-') ? "the number is negative" : ""; });
   } else {
     option = command.add_option_function<std::string>(
         spelled, [&body, name](const auto& value) { body[name] = value; }, help);

@@ -38,12 +38,35 @@ Status open_network(Common& common, const std::string& family) {
   return {};
 }
 
+// Names the first word that no command has taken, and the subcommand or option that is most like it.
+std::string usage_message(const CLI::App& app, const CLI::ParseError& error) {
+  std::vector<std::string> options, commands;
+  for (const CLI::App* level = &app; level != nullptr;) {
+    commands.clear();
+    for (const CLI::App* each : level->get_subcommands({})) commands.push_back(each->get_name());
+    for (const CLI::Option* each : level->get_options()) options.push_back(each->get_name());
+    level = level->get_subcommands().empty() ? nullptr : level->get_subcommands().front();
+  }
+  const std::vector<std::string> left = app.remaining(true);
+  if (left.empty()) return error.what();
+  const std::string word = left.front().substr(0, left.front().find('='));
+  const std::string near = nearest_name(word, word.starts_with('-') ? options : commands);
+  const std::string what =
+      commands.empty() || word.starts_with('-') ? error.what() : fmt::format("there is no command '{}'", escape(word));
+  return near.empty() || near == word ? what : fmt::format("{}; did you mean '{}'?", what, near);
+}
+
+bool is_unexplained_close(std::string_view message) {
+  const auto has = [&](std::string_view part) { return message.find(part) != std::string_view::npos; };
+  return (has("connection was closed") || has("ended the connection") || has("reset by peer")) && !has("--tls-ca");
+}
+
 int main_of(int argc, char** argv) {
   CLI::App app{"fluxctl: inspect, change and load a FluxKV cluster"};
   app.require_subcommand(1);
   app.set_version_flag("--version", version_line("fluxctl"));
   Common common;
-  app.add_option("--endpoints", common.endpoints,
+  app.add_option("--endpoints,--connect", common.endpoints,
                  "HTTP addresses of nodes; the first one that is in touch with the cluster is used")
       ->type_name("HOST:PORT,...")
       ->envname("FLUXCTL_ENDPOINTS")
@@ -80,6 +103,12 @@ int main_of(int argc, char** argv) {
   add_slow_command(app, common, run);
   add_txn_commands(app, common, run);
   add_cluster_commands(app, common, run);
+  add_can_stop_command(*app.get_subcommand("node"), common, run);
+  add_audit_command(app, common, run);
+  add_user_commands(app, common, run);
+  add_setting_commands(app, common, run);
+  add_quota_commands(app, common, run);
+  add_debug_commands(app, common, run);
   add_shard_commands(app, common, run);
   add_plan_commands(app, common, run);
   add_upgrade_commands(app, common, run);
@@ -110,12 +139,7 @@ int main_of(int argc, char** argv) {
     app.parse(std::move(arguments));
   } catch (const CLI::ParseError& error) {
     if (error.get_exit_code() == 0) return app.exit(error);
-    std::vector<std::string> names;
-    for (const CLI::App* command : app.get_subcommands({})) names.push_back(command->get_name());
-    const std::string near = argc > 1 ? nearest_name(argv[1], names) : "";
-    const bool mistyped = !near.empty() && near != argv[1];
-    fmt::print(stderr, "fluxctl: {}{}\nRun with --help for what is allowed.\n", error.what(),
-               mistyped ? fmt::format("; did you mean '{}'?", near) : std::string());
+    fmt::print(stderr, "fluxctl: {}\nRun with --help for what is allowed.\n", usage_message(app, error));
     return 2;
   }
   raise_descriptor_limit();
@@ -134,6 +158,8 @@ int main_of(int argc, char** argv) {
   if (status.ok() && std::fflush(stdout) != 0) status = Status(ErrorCode::kIo, "the output cannot be written");
   if (status.ok()) return 0;
   fmt::print(stderr, "fluxctl: {}\n", status.message());
+  if (common.tls.ca.empty() && is_unexplained_close(status.message()))
+    fmt::print(stderr, "A node with TLS closes plain connections, and changes nothing; it needs --tls-ca.\n");
   return 1;
 }
 

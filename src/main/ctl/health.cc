@@ -1,9 +1,11 @@
-// The command health: whether the cluster can serve all keys, as an exit code.
+// The commands health and node can-stop: whether the cluster can serve all keys, as an exit code.
 #include <fmt/format.h>
 
 #include <map>
 #include <set>
 
+#include "admin/operations.h"
+#include "doctor/stop_check.h"
 #include "main/ctl/change.h"
 
 namespace flux::main::ctl {
@@ -86,61 +88,77 @@ Status print_health(const Common& common) {
   return {ErrorCode::kUnavailable, fmt::format("no ready node serves these groups: {}", fmt::join(unserved, ", "))};
 }
 
-// The groups that lack a quorum of ready voters without this node, and would have one if all others were ready.
-Result<std::set<GroupId>> groups_that_need(const Common& common, const std::string& name) {
+// Asks only what every release answers, because a rolling upgrade needs it.
+Result<doctor::StopVerdict> ask_about_stop(const Common& common, const std::string& name) {
   FLUX_TRY(const api::ClusterView view, cluster_view(common));
+  if (view.keyspaces.empty()) return doctor::judge_stop(view, {}, {}, kNobody);
   FLUX_TRY(const NodeId stopped, node_id(view, name));
   FLUX_TRY(const auto nodes, examine_nodes(common, view));
-  FLUX_TRY(const api::NodeStatus status, node_status(common));
-  const auto is_ready = [&](NodeId id) {
-    const auto node = nodes.find(node_name(view, id));
-    return id != stopped && node != nodes.end() && node->second.problem.empty();
-  };
-  std::set<GroupId> needy;
-  const auto consider = [&](GroupId group, const std::vector<NodeId>& voters) {
-    if (std::ranges::count(voters, stopped) == 0 || voters.size() <= 2) return;
-    if (std::ranges::count_if(voters, is_ready) <= std::ssize(voters) / 2) needy.insert(group);
-  };
-  for (const api::GroupView& group : view.groups) consider(group.id, group.voters);
-  if (const api::GroupStatus* const controller = with_id(status.groups, kControlGroup))
-    consider(kControlGroup, controller->voters);
-  return needy;
+  std::map<NodeId, std::string> problems;
+  api::ReplicationStatus replication;
+  for (const api::NodeView& node : view.nodes) {
+    if (node.state != "removed" && nodes.contains(node.record.name))
+      problems[node.record.id] = nodes.at(node.record.name).problem;
+    if (node.record.id != stopped || node.role != api::NodeRole::kStandby) continue;
+    FLUX_TRY(replication, tool::get_view<api::ReplicationStatus>(common, "/cluster/replication"));
+  }
+  return doctor::judge_stop(view, replication.groups, problems, stopped);
 }
 
-Status check_without(const Common& common, const std::string& name, bool waits) {
-  bool has_answered = false;
-  FLUX_RETURN_IF_ERROR(wait_until({.pause = Millis(1'000), .quiet = Micros(0)}, [&]() -> Obstacle {
-    const Result<std::set<GroupId>> needy = groups_that_need(common, name);
+struct StopFlags {
+  std::string node;
+  bool waits = false;
+  bool allows_pause = false;
+};
+
+Status check_stop(const Common& common, StopFlags flags) {
+  if (flags.node.empty()) {
+    if (common.endpoints.find(',') != std::string::npos)
+      return invalid_argument("name the node, or give only its endpoint");
+    FLUX_TRY(const api::NodeStatus asked, node_status(common));
+    flags.node = asked.name;
+  }
+  std::optional<doctor::StopVerdict> verdict;
+  const Status status = wait_until({.pause = Millis(500), .quiet = Micros(0)}, [&]() -> Obstacle {
+    const Result<doctor::StopVerdict> found = ask_about_stop(common, flags.node);
     // A cluster that has answered once may be silent during an election.
-    if (!needy.ok())
-      return has_answered ? Obstacle("the cluster does not answer: " + needy.status().message()) : needy.status();
-    has_answered = true;
-    if (needy->empty()) return std::string();
-    const std::string why =
-        fmt::format("another node is not ready, so these groups need {}: {}", escape(name), fmt::join(*needy, ", "));
-    return waits ? Obstacle(why) : Status(ErrorCode::kPrecondition, why);
-  }));
-  if (common.format() == Format::kJson) return fmt::print("{{\"may_stop\":true}}\n"), Status();
-  fmt::print("{} may stop: no other node is missing that would spare its groups a pause.\n", escape(name));
-  fmt::print("A group with fewer than three voters pauses all the same.\n");
-  return {};
+    if (!found.ok())
+      return verdict ? Obstacle("the cluster does not answer: " + found.status().message()) : found.status();
+    verdict = *found;
+    const bool is_final = !found->pauses.empty() && !flags.allows_pause;
+    const std::string why = fmt::format("{}", fmt::join(is_final ? found->pauses : found->waits_for, ". "));
+    if (why.empty() || (flags.waits && !is_final)) return why;
+    return Status(ErrorCode::kPrecondition,
+                  fmt::format("{} cannot stop{}. {}.{}", escape(flags.node), is_final ? "" : " yet", why,
+                              is_final ? " Or accept a pause with --allow-pause." : ""));
+  });
+  if (verdict && common.format() == Format::kJson) {
+    FLUX_RETURN_IF_ERROR(show_json(admin::to_json(admin::StopAnswer{verdict->waits_for, verdict->pauses})));
+  } else if (verdict && status.ok()) {
+    fmt::print(
+        "{} can stop{}\n", escape(flags.node),
+        verdict->pauses.empty() ? ": every group goes on without it." : ", but requests will fail until it is back.");
+    for (const std::string& pause : verdict->pauses) fmt::print("{}.\n", pause);
+  }
+  return status;
 }
 
 }  // namespace
 
 void add_health_command(CLI::App& app, const Common& common, Run& run) {
-  struct Flags {
-    std::string without;
-    bool waits = false;
-  };
-  const auto flags = std::make_shared<Flags>();
-  CLI::App* const command = add_command(
-      app, run, "health", "Show which nodes are ready; exit with 1 unless all groups can serve", [&common, flags] {
-        return flags->without.empty() ? print_health(common) : check_without(common, flags->without, flags->waits);
-      });
-  CLI::Option* const without = command->add_option(
-      "--without", flags->without, "Instead, exit with 1 if a group needs this node because another one is not ready");
-  command->add_flag("--wait", flags->waits, "Wait until no group needs that node")->needs(without);
+  add_command(app, run, "health", "Show which nodes are ready; exit with 1 unless all groups can serve",
+              [&common] { return print_health(common); });
+}
+
+void add_can_stop_command(CLI::App& family, const Common& common, Run& run) {
+  const auto flags = std::make_shared<StopFlags>();
+  CLI::App& command = *add_command(
+      family, run, "can-stop", "Exit with 1 unless every group and the mode of replication survive the stop of a node",
+      [&common, flags] { return check_stop(common, *flags); });
+  command.add_option("node", flags->node, "The node (id or name); default: that of the only endpoint");
+  command.add_flag("--wait", flags->waits, "Wait while other nodes are not ready");
+  command.add_flag("--allow-pause", flags->allows_pause,
+                   "Accept a pause that no waiting would avoid, as with one voter");
 }
 
 }  // namespace flux::main::ctl

@@ -44,12 +44,14 @@ Status print_slow(const Common& common, size_t count) {
     }
     for (const auto& request : there->requests) all.requests.emplace_back(request).node = node.name;
   }
+  if (silent.size() == first.nodes.size())
+    return {ErrorCode::kUnavailable, "no node has shown its slow requests. " + (silent.empty() ? "" : silent.front())};
   std::ranges::sort(all.requests, std::greater<>(), [](const auto& request) { return request.slow.at; });
   all.requests.resize(std::min(count, all.requests.size()));
   if (common.format() == Format::kJson) {
     FLUX_RETURN_IF_ERROR(show_json(admin::to_json(all).at("requests")));
   } else if (all.requests.empty()) {
-    fmt::print("No request was slow.\n");
+    fmt::print("No request was slow{}.\n", silent.empty() ? "" : " at the nodes that have answered");
   } else {
     Rows rows = {{"TIME", "NODE", "DOOR", "COMMAND", "KEY", "OUTCOME", "MS", "QUEUE", "SYNC", "REPLICATE", "ANSWER"}};
     for (const auto& request : all.requests) rows.push_back(row_of(request));

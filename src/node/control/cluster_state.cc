@@ -104,6 +104,7 @@ ClusterStatePtr make_cluster_state(const ctrl::State& state, Index at, const Clu
   cluster_state->feeds = state.feeds;
   cluster_state->eviction = state.eviction;
   cluster_state->kept_configs = state.kept_configs;
+  cluster_state->quotas = state.quotas;
   cluster_state->version = state.version;
   cluster_state->upkeep =
       state.upkeep == *before.upkeep ? before.upkeep : std::make_shared<const api::Upkeep>(state.upkeep);

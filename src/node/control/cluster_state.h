@@ -37,6 +37,7 @@ struct ClusterState {
   std::set<KeyspaceId> with_unique_index;
   api::EvictionPolicies eviction;
   std::map<api::TimelineId, ConfigNum> kept_configs;
+  std::map<KeyspaceId, api::KeyspaceQuota> quotas;
 
   // Calls `visit` for each open step of the active plans.
   template <typename Visit>

@@ -182,6 +182,11 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
           [](const api::SetEviction& c) -> Body {
             return ctrl::CommandBody(ctrl::SetEviction{.keyspace = c.keyspace, .policy = c.policy});
           },
+          [](const api::SetQuota& c) -> Body { return ctrl::CommandBody(ctrl::SetQuota{c}); },
+          [](const api::SetSetting& c) -> Body {
+            return ctrl::CommandBody(api::SettingChange{c.node, c.name, c.value});
+          },
+          [](const api::ResetSetting& c) -> Body { return ctrl::CommandBody(api::SettingChange{c.node, c.name, {}}); },
           [](const api::Rebalance&) -> Body { return ctrl::CommandBody(ctrl::Rebalance{}); },
           [](const api::SetBalance& c) -> Body {
             FLUX_TRY(const ctrl::BalanceMode mode, parse(kModes, "mode of balance", c.mode));

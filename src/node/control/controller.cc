@@ -276,7 +276,8 @@ ctrl::ReportSilent Controller::who_is_silent() {
     silent.nodes.insert(id);
     // This leader does not know how long the node was silent before. But a node that was lost stays lost.
     const MonoTime since = silent_since_.emplace(id, now).first->second;
-    const bool too_long = options_.lost_after > Micros() && now >= since + options_.lost_after;
+    const Micros lost_after = options_.lost_after;
+    const bool too_long = lost_after > Micros() && now >= since + lost_after;
     if (too_long || cluster_state_->lost.contains(id)) silent.lost.insert(id);
   }
   return silent;

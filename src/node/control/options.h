@@ -6,6 +6,7 @@
 
 #include "api/cluster.h"
 #include "api/users.h"
+#include "base/published.h"
 #include "base/types.h"
 #include "node/replica/options.h"
 
@@ -39,19 +40,19 @@ struct ControlOptions : ReplicaOptions {
   // Limits how fast a node copies shards that other groups still serve, so that clients do not notice. A copy also
   // pauses after each chunk, in proportion to the time that the chunk took. Keys that change during a copy, and the
   // rest after the hand-over, are not limited. 0: no limit, and no pauses.
-  uint64_t move_bytes_per_second = 0;
+  Live<uint64_t> move_bytes_per_second = 0;
   // A shard that has moved away is erased in several log entries, each with this many keys.
   uint32_t shard_erase_keys = 1000;
 
   // Balancing by load: a shard with more bytes or operations is split in two. Neighbours that together have a tenth of
   // the bytes and a fiftieth of the operations are merged. The leader of a group measures them every measure_interval.
-  uint64_t split_bytes = 10_GiB;
-  uint64_t split_operations = 50'000;  // a second
+  Live<uint64_t> split_bytes = 10_GiB;
+  Live<uint64_t> split_operations = 50'000;  // a second
   Micros measure_interval = Millis(2'000);
   // Groups with a lower cost than this keep their shards. One unit is one operation a second, or 64 KiB of data.
   uint64_t balance_cost_min = 1'000;
   // A node that was silent for this long is lost: if balancing is on, its replicas move to other nodes. 0: never.
-  Micros lost_after = Millis(600'000);
+  Live<Micros> lost_after = Millis(600'000);
 };
 
 }  // namespace flux::node

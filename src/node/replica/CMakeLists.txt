@@ -5,6 +5,7 @@ flux_library(node_replica
     read_path.cc read_path_local.cc read_queue.cc read_ahead.cc long_reads.cc wait_queue.cc wait_gate.cc key_feed_keeper.cc
     evictor.cc key_uses.cc victim_search.cc
     script_stage.cc script_stage_locks.cc coordinator.cc lock_queue.cc resolver.cc txn_batch.cc
+    quota_account.cc quota_guard.cc
   DEPS node_storage raft wal engine kv api env base)
 
 flux_test(node_replica

@@ -12,6 +12,7 @@
 
 #include "base/status.h"
 #include "base/types.h"
+#include "node/replica/quota_account.h"
 #include "node/storage/disk_budget.h"
 
 namespace flux::node {
@@ -32,6 +33,8 @@ class Admission {
   }
   void set_can_evict(bool can) { can_evict_ = can; }
 
+  Quotas& quotas() { return quotas_; }
+  const Quotas& quotas() const { return quotas_; }
   uint64_t memory_used() const { return memory_used_; }
   // 0: no limit.
   uint64_t memory_bytes_max() const { return memory_bytes_max_; }
@@ -90,6 +93,7 @@ class Admission {
   std::atomic<MonoTime> some_peer_short_until_ = MonoTime();
   mutable std::mutex mutex_;
   std::map<NodeId, ShortPeer> short_peers_;  // guarded by mutex_
+  Quotas quotas_;
 };
 
 }  // namespace flux::node

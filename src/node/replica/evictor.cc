@@ -48,12 +48,14 @@ Result<uint64_t> Evictor::refresh(const api::EvictionPolicies& policies, bool le
       std::ranges::any_of(caches_, [](const auto& each) { return api::is_lfu(each.second.search.policy()); }));
   (leads && counts_uses_) ? uses_.reserve(keys_with_uses) : uses_.clear();
   if (!leads) set_debt(0);
+  std::erase_if(excess_, [&](const auto& each) { return !leads || !caches_.contains(each.first); });
   const engine::Engine& engine = state_machine_.engine();
   return part_of(engine.data_bytes(), evictable_keys, engine.count());
 }
 
 void Evictor::stop() {
   caches_.clear();
+  excess_.clear();
   uses_.clear();
   counts_uses_ = false;
   set_debt(0);
@@ -120,7 +122,44 @@ void Evictor::set_debt(uint64_t bytes) {
   if (!is_behind_) allowance_ = 0;
 }
 
+bool Evictor::trim(KeyspaceId keyspace, SpaceUse use, SpaceUse cap) {
+  // A group keeps its last key. Else a quota of fewer keys than groups would empty the cache.
+  cap.keys = std::max<uint64_t>(cap.keys, 1);
+  const SpaceUse amount{use.bytes - std::min(use.bytes, cap.bytes), use.keys - std::min(use.keys, cap.keys)};
+  const auto cache = caches_.find(keyspace);
+  if ((amount.bytes == 0 && amount.keys == 0) || use.keys <= 1 || !leads_ || cache == caches_.end())
+    return excess_.erase(keyspace), true;
+  if (cache->second.keys == 0) return !api::is_volatile(cache->second.search.policy());
+  // `use` still has the keys of a command that is under way.
+  if (proposed_bytes_ == 0) excess_[keyspace] = {.amount = amount, .bytes_per_key = use.bytes / use.keys};
+  if (const auto open = excess_.find(keyspace); open != excess_.end()) {
+    SpaceUse& left = open->second.amount;
+    left = {std::min(left.bytes, amount.bytes), std::min(left.keys, amount.keys)};
+  }
+  return true;
+}
+
+Status Evictor::evict_excess(WallMillis now) {
+  constexpr uint64_t kBytesBesideKey = 128;  // more than a search adds to the size of a small key
+  const auto drawn = std::next(excess_.begin(), static_cast<ptrdiff_t>(rng_.below(excess_.size())));
+  const KeyspaceId id = drawn->first;
+  auto& [amount, bytes_per_key] = drawn->second;
+  Cache& cache = caches_.at(id);
+  Victims victims;
+  const uint64_t bytes = amount.bytes != 0 ? amount.bytes : amount.keys * (bytes_per_key + kBytesBesideKey);
+  FLUX_RETURN_IF_ERROR(cache.search.find(bytes, cache.keys, kSearchStepsMax, now, victims));
+  std::vector<kv::Evict::Victim>& chosen = victims.command.victims;
+  if (amount.bytes == 0) chosen.resize(std::min<size_t>(chosen.size(), amount.keys));
+  for (const kv::Evict::Victim& victim : chosen) uses_.forget(hash_of_key(id, api::decoded_key(victim.encoded_key)));
+  amount.bytes -= std::min(amount.bytes, victims.bytes);
+  amount.keys -= std::min<uint64_t>(amount.keys, chosen.size());
+  if ((amount.bytes == 0 && amount.keys == 0) || (chosen.empty() && !victims.may_find_more)) excess_.erase(id);
+  if (!chosen.empty()) propose(std::move(victims));
+  return {};
+}
+
 Status Evictor::evict(WallMillis now) {
+  if (!excess_.empty() && (debt_ == 0 || rng_.chance(0.5))) return evict_excess(now);
   uint64_t keys = 0;
   for (const auto& [id, cache] : caches_) keys += cache.keys;
   // A large debt takes several commands, and each of them is spread over the keyspaces by their sizes.
@@ -139,14 +178,17 @@ Status Evictor::evict(WallMillis now) {
   if (victims.bytes == 0 && victims.may_find_more) return {};
   // If nothing was found, the nodes ask again.
   set_debt(victims.bytes == 0 ? 0 : debt_ - std::min(debt_, victims.bytes));
-  if (victims.bytes == 0) return {};
+  if (victims.bytes != 0) propose(std::move(victims));
+  return {};
+}
+
+void Evictor::propose(Victims victims) {
   proposed_bytes_ = victims.bytes;
   propose_(std::move(victims.command), [this](uint64_t erased) {
     allowance_ = std::min<int64_t>(allowance_, 0) + static_cast<int64_t>(std::exchange(proposed_bytes_, 0) / 2);
     evicted_keys_ += erased;
-    if (erased == 0) set_debt(0);  // the command may have been refused, and would be again
+    if (erased == 0) set_debt(0), excess_.clear();  // the command may have been refused, and would be again
   });
-  return {};
 }
 
 }  // namespace flux::node

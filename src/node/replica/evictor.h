@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "node/replica/quota_account.h"
 #include "node/replica/victim_search.h"
 
 namespace flux::node {
@@ -52,7 +53,13 @@ class Evictor {
   // --- Eviction
   // Asks the leader to bring the group's engine::Engine::data_bytes() down to `bytes` once. Later writes do not count.
   void shrink_to(uint64_t bytes);
-  bool has_work() const { return debt_ > 0 && proposed_bytes_ == 0; }
+  // Asks the leader to bring one keyspace down from `use` to `cap` once. Returns false if no key of it may be evicted.
+  bool trim(KeyspaceId keyspace, SpaceUse use, SpaceUse cap);
+  // Ends what trim() has begun, except in these keyspaces.
+  void trim_only(const QuotaAccounts& accounts) {
+    std::erase_if(excess_, [&](const auto& each) { return !accounts.contains(each.first); });
+  }
+  bool has_work() const { return (debt_ > 0 || !excess_.empty()) && proposed_bytes_ == 0; }
   // Proposes the next keys, or does a part of the search for them. REQUIRES: has_work().
   Status evict(WallMillis now);
   // The keys that this replica has evicted as the leader.
@@ -70,6 +77,12 @@ class Evictor {
     VictimSearch search;
     uint64_t keys = 0;  // 0 also if none of them may be evicted
   };
+  struct Excess {
+    SpaceUse amount;
+    uint64_t bytes_per_key = 0;
+  };
+  Status evict_excess(WallMillis now);
+  void propose(Victims victims);
   // kNoEviction unless the group serves a part of the keyspace.
   api::EvictionPolicy policy_of(KeyspaceId keyspace) const;
   void note_use(KeyHash key, WallMillis now);
@@ -80,8 +93,9 @@ class Evictor {
   const Propose propose_;
   bool leads_ = false;
   bool counts_uses_ = false;
-  KeyUses uses_;                        // empty unless the replica leads
-  std::map<KeyspaceId, Cache> caches_;  // the served keyspaces that have a policy
+  KeyUses uses_;                         // empty unless the replica leads
+  std::map<KeyspaceId, Cache> caches_;   // the served keyspaces that have a policy
+  std::map<KeyspaceId, Excess> excess_;  // of the caches above their quotas
   std::string told_use_;
   std::vector<KeyHash> reads_;
   uint64_t read_count_ = 0;      // of which reads_ is a sample

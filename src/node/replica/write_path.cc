@@ -96,6 +96,8 @@ void WritePath::refuse(WriteWaiter waiter, const Status& why) {
 Status WritePath::estimate_work(const api::WriteRequest& request, bool is_run, ExpectedWork& work) {
   if (!queue_.has_gathered() && !queue_.has_proposed()) work_.forget();
   if (replica_.install) return {};
+  if (quotas_.has_quotas()) [[unlikely]]
+    FLUX_RETURN_IF_ERROR(quotas_.check(request));
   if (request.mixed_run) {
     FLUX_RETURN_IF_ERROR(estimate_mixed_run(request, work));
   } else {
@@ -240,6 +242,8 @@ void WritePath::retry_deferred() {
 bool WritePath::take_step(WaitingWrite& write) {
   const kv::Step step = kv::step_of(write.request).value();  // check_proposal() has decoded it
   if (const auto* const run = std::get_if<kv::Run>(&step)) {
+    if (const Status room = quotas_.has_quotas() ? quotas_.check(run->request) : Status(); !room.ok())
+      return refuse(std::move(write.waiter), room), true;
     std::string request(run->request);
     scripts_.expect_locks();
     coordinator_.add(std::move(write), std::move(request));

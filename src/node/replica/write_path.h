@@ -13,6 +13,7 @@
 #include "node/replica/evictor.h"
 #include "node/replica/leadership.h"
 #include "node/replica/outcomes.h"
+#include "node/replica/quota_guard.h"
 #include "node/replica/script_stage.h"
 #include "node/replica/wait_gate.h"
 #include "node/replica/work_estimate.h"
@@ -128,6 +129,7 @@ class WritePath {
   bool awaits_outcomes() const { return queue_.has_proposed(); }
   // The newest entry whose commit the leader has told in an answer to a forwarded write.
   EntryId told_committed() const { return told_committed_; }
+  QuotaGuard& quotas() { return quotas_; }
   const WriteQueue& queue() const { return queue_; }
   const Coordinator& coordinator() const { return coordinator_; }
 
@@ -144,7 +146,8 @@ class WritePath {
   Status admit(bool erases_only, std::string_view request = {});
   // Gives a new write its slot and its number.
   void begin(WriteWaiter& waiter);
-  // Sets the work of a write that is about to be gathered. Refuses a mixed run whose commands should come apart.
+  // Sets the work of a write that is about to be gathered. Refuses a mixed run whose commands should come apart, and
+  // growth beyond a quota.
   Status estimate_work(const api::WriteRequest& request, bool is_run, ExpectedWork& work);
   Status estimate_mixed_run(const api::WriteRequest& run, ExpectedWork& work);
   // Answers a write that was not accepted.
@@ -209,6 +212,7 @@ class WritePath {
   WriteQueue queue_;
   WaitGate gate_;
   WorkEstimate work_{state_machine_};
+  QuotaGuard quotas_{replica_};
   Outcomes outcomes_;
   std::map<uint64_t, api::AdminDone> config_changes_;  // by ticket
   Rhythm& rhythm_ = host_.write_rhythm();

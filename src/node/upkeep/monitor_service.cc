@@ -27,8 +27,12 @@ std::vector<Measurement> measurements_after(const std::deque<Measurement>& kept,
 
 }  // namespace
 
-MonitorService::MonitorService(const UpkeepParts& parts)
-    : parts_(parts), loop_(parts.home().loop()), started_(loop_.now()), sampled_(started_) {
+MonitorService::MonitorService(const UpkeepParts& parts, CheckReadiness check_readiness)
+    : parts_(parts),
+      check_readiness_(std::move(check_readiness)),
+      loop_(parts.home().loop()),
+      started_(loop_.now()),
+      sampled_(started_) {
   if (parts_.shared.world.meter != nullptr) loop_.post([this] { schedule_sample(); });
 }
 
@@ -150,12 +154,26 @@ void MonitorService::complete(const api::SurveyRequest& request, api::NodeReport
     report.slow.push_back({std::move(slow)});
 }
 
-void MonitorService::on_peer_call(NodeId, std::string request, api::CallDone done) {
+void MonitorService::on_peer_call(NodeId from, std::string request, api::CallDone done) {
   const Result<api::SurveyRequest> wanted = read_fields<api::SurveyRequest>(request, "a request for a report");
   if (!wanted.ok()) return done(wanted.status());
-  ask_replicas(0, {}, [this, wanted = *wanted, done = std::move(done)](Replicas found) mutable {
+  ask_replicas(0, {}, [this, from, wanted = *wanted, done = std::move(done)](Replicas found) mutable {
     complete(wanted, found.report);
-    done(write_fields(found.report));
+    const bool takes_details =
+        from == parts_.shared.identity.node || wanted.has_details() || parts_.shared.all_nodes_support(kVersion3);
+    takes_details ? add_details(wanted, std::move(found.report), std::move(done)) : done(write_fields(found.report));
+  });
+}
+
+void MonitorService::add_details(const api::SurveyRequest& request, api::NodeReport report, api::CallDone done) {
+  api::NodeDetails& details = report.details.emplace();
+  if (request.busy_keys) details.busy_keys = parts_.shared.admission.quotas().traffic.busy_keys.ask(loop_.now());
+  if (parts_.shared.world.add_details) parts_.shared.world.add_details(request, details);
+  if (!request.readiness) return done(write_fields(report));
+  check_readiness_([report = std::move(report), done = std::move(done)](const std::vector<api::Check>& checks) mutable {
+    const auto failed = std::ranges::find(checks, false, &api::Check::ok);
+    if (failed != checks.end() && report.details) report.details->unready = failed->name + ": " + failed->detail;
+    done(write_fields(report));
   });
 }
 

@@ -13,7 +13,8 @@ namespace flux::node {
 
 class MonitorService final : public UpkeepService {
  public:
-  explicit MonitorService(const UpkeepParts& parts);
+  using CheckReadiness = std::function<void(api::ChecksDone)>;  // as api::AdminService::readiness()
+  MonitorService(const UpkeepParts& parts, CheckReadiness check_readiness);
 
   // See api::AdminService::survey().
   void survey(const api::SurveyRequest& request, absl::AnyInvocable<void(api::Survey)> done);
@@ -37,11 +38,13 @@ class MonitorService final : public UpkeepService {
   void schedule_sample();
   void take_sample();
   void complete(const api::SurveyRequest& request, api::NodeReport& report) const;
+  void add_details(const api::SurveyRequest& request, api::NodeReport report, api::CallDone done);
   std::optional<uint64_t> disk_free_bytes() const;
   uint64_t usual_sync_p99_us() const;
   std::shared_ptr<const LoadRows> rows();
 
   const UpkeepParts parts_;
+  const CheckReadiness check_readiness_;
   env::Loop& loop_;
   const MonoTime started_;
   MonoTime sampled_;

@@ -51,12 +51,14 @@ struct UpkeepServices {
   std::unique_ptr<UpkeepService> scrub;
   std::shared_ptr<ReplicationService> replication;  // shared only so that this header need not define it
   std::shared_ptr<MonitorService> monitor;          // likewise
+  std::unique_ptr<UpkeepService> quotas;
 };
 
 std::unique_ptr<UpkeepService> make_backup_service(const UpkeepParts& parts);
 std::unique_ptr<UpkeepService> make_restore_service(const UpkeepParts& parts);
 std::unique_ptr<UpkeepService> make_recovery_service(const UpkeepParts& parts);
 std::unique_ptr<UpkeepService> make_scrub_service(const UpkeepParts& parts);
+std::unique_ptr<UpkeepService> make_quota_service(const UpkeepParts& parts);
 
 // Calls a service of another node, on the loop of home(). `done` gets kUnavailable if there is no answer in time.
 void call_peer(const UpkeepParts& parts, NodeId node, PeerMessage type, std::string_view request, Micros timeout,

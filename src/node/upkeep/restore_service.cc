@@ -30,7 +30,7 @@ bool is_of_restore(const ctrl::CommandBody& body) {
   return std::holds_alternative<ctrl::NoteRestore>(body) || std::holds_alternative<ctrl::EndRestore>(body) ||
          std::holds_alternative<ctrl::SetFeed>(body) || std::holds_alternative<ctrl::CreateIndex>(body) ||
          std::holds_alternative<ctrl::SetEviction>(body) || std::holds_alternative<ctrl::NoteImport>(body) ||
-         std::holds_alternative<ctrl::EndImport>(body);
+         std::holds_alternative<ctrl::EndImport>(body) || std::holds_alternative<ctrl::SetQuota>(body);
 }
 
 Status no_command_of_restore() { return invalid_argument("this is no command of a restore"); }

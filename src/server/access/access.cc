@@ -1,6 +1,6 @@
 #include "server/access/access.h"
 
-#include <fmt/core.h>
+#include <fmt/format.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 
@@ -8,8 +8,6 @@
 #include <array>
 #include <utility>
 
-#include "api/key_text.h"
-#include "base/log.h"
 #include "base/text.h"
 #include "server/access/edit.h"
 #include "server/access/secret.h"
@@ -22,7 +20,6 @@ constexpr size_t kKnownLoginsMax = 10'000;
 constexpr size_t kRefusalsMax = 128;
 constexpr size_t kObjectBytesMax = 256;
 constexpr Micros kSameRefusal = Millis(60'000);
-constexpr int kAuditLinesPerSecond = 10;
 // Another node may have changed a user, and this one may not know it yet.
 constexpr Micros kChangeTimeout = Millis(5'000);
 constexpr Micros kChangePause = Millis(20);
@@ -41,8 +38,8 @@ struct Access::Login {
   bool fits = false;
 };
 
-Access::Access(const api::UserSource& source, env::Executor& hashing)
-    : source_(source), hashing_(hashing), process_key_(random_hex(64)) {}
+Access::Access(const api::UserSource& source, env::Executor& hashing, AuditLog* audit)
+    : source_(source), hashing_(hashing), audit_(audit), process_key_(random_hex(64)) {}
 
 std::shared_ptr<const UserTable> Access::table() {
   const std::lock_guard lock(mutex_);
@@ -112,7 +109,10 @@ bool Access::awaits_first_users(const UserTable& users, MonoTime now) {
 
 void Access::check(std::shared_ptr<Login> login) {
   const std::shared_ptr<const UserTable> users = table();
-  if (env::Loop& loop = *login->loop; awaits_first_users(*users, loop.now())) {
+  // Each request of HTTP logs in anew, so a founder can answer an operator before the others are there.
+  const AccountPtr named = login->way == "http" ? users->find(login->credentials.user) : nullptr;
+  const bool may_pass = named != nullptr && named->rules().on;
+  if (env::Loop& loop = *login->loop; !may_pass && awaits_first_users(*users, loop.now())) {
     loop.call_after(kChangePause, [this, login = std::move(login)]() mutable { check(std::move(login)); });
     return;
   }
@@ -180,8 +180,10 @@ void Access::refuse(Login& login) {
   delays_.failed(login.client.address, now);
   const std::string user = login.credentials.user.substr(0, kObjectBytesMax);
   note_refusal({.object = std::string(login.way), .user = user, .client = login.client.details, .when = now});
-  write_audit(failures_, now, {.user = user, .address = login.client.address, .details = {}},
-              fmt::format("login failed ({})", login.way));
+  ++failed_logins_;
+  // A name that no user has may be a password in the wrong place.
+  const Client by{login.account != nullptr ? user : "(no such user)", login.client.address, {}, login.client.door};
+  AuditLine(audit_, login.loop->wall_now(), by, "login", {}, Repeats::kCountedRefusals).end_as("denied");
   answer(login, wrong_secret());
 }
 
@@ -192,8 +194,8 @@ struct Access::Change {
   Access* access;
   env::Loop* loop;
   api::AdminService* admin;
-  Client by;
-  std::string what;  // for the log
+  AuditLine line;
+  std::string valid_details;  // for the line, once `make` has accepted them
   // Makes the change from the present users. Runs off the loop.
   std::function<Result<std::map<std::string, std::string>>(const UserTable&)> make;
   absl::AnyInvocable<void(Result<size_t>)> done;  // with the number of changed users
@@ -207,6 +209,7 @@ void Access::propose(const std::shared_ptr<Change>& change) {
   change->access->hashing_.submit(
       *change->loop, [&c = *change] { c.rules = c.make(*c.seen); }, [] {},
       [change] {
+        if (!change->rules.ok() || change->rules->empty()) change->line.end(change->rules.status());
         if (!change->rules.ok()) return change->done(change->rules.status());
         const size_t count = change->rules->size();
         if (count == 0) return change->done(count);
@@ -216,16 +219,17 @@ void Access::propose(const std::shared_ptr<Change>& change) {
                 change->loop->call_after(kChangePause, [change] { propose(change); });
                 return;
               }
-              change->access->audit(change->loop->now(), change->by,
-                                    fmt::format("{} -> {}", change->what, status.ok() ? "done" : status.to_string()));
+              change->line.add_details(change->valid_details);
+              change->line.end(status);
               status.ok() ? change->done(count) : change->done(status);
             });
       });
 }
 
 void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, std::string name,
-                         std::vector<std::string> modifiers, Done done) {
-  auto make = [name,
+                         std::vector<std::string> modifiers, Done done, Exists exists) {
+  std::string shown = without_secrets(modifiers);
+  auto make = [name, exists,
                modifiers = std::move(modifiers)](const UserTable& users) -> Result<std::map<std::string, std::string>> {
     for (const std::string& each : modifiers) {
       if (!lower(each).starts_with("as:") || users.find(each.substr(3)) != nullptr) continue;
@@ -233,6 +237,9 @@ void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, s
                     fmt::format("Error in ACL SETUSER modifier '{}': There is no such user", each));
     }
     const AccountPtr present = users.find(name);
+    if (exists == Exists::kNo && present != nullptr)
+      return Status(ErrorCode::kAlreadyExists, "this user exists already");
+    if (exists == Exists::kYes && present == nullptr) return Status(ErrorCode::kNotFound, "there is no such user");
     FLUX_TRY(std::string rules, edit_rules(present != nullptr ? present->text : std::string(), modifiers));
     return std::map<std::string, std::string>{{name, std::move(rules)}};
   };
@@ -240,8 +247,9 @@ void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, s
       Change{.access = this,
              .loop = &loop,
              .admin = &admin,
-             .by = std::move(by),
-             .what = fmt::format("changed the user '{}'", api::key_text(name)),
+             // A forgotten name puts the password in its place.
+             .line = {audit_, loop.wall_now(), std::move(by), "ACL SETUSER", without_secrets({&name, 1}).substr(1)},
+             .valid_details = std::move(shown),
              .make = std::move(make),
              .done = [done = std::move(done)](const Result<size_t>& result) mutable { done(result.status()); },
              .until = loop.now() + kChangeTimeout,
@@ -250,10 +258,7 @@ void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, s
 
 void Access::remove_users(env::Loop& loop, api::AdminService& admin, Client by, std::vector<std::string> names,
                           Removed done) {
-  std::string what = "removed the users";
-  for (const std::string& name : names) {
-    if (what.size() < kObjectBytesMax) what += fmt::format(" '{}'", api::key_text(name));
-  }
+  AuditLine line(audit_, loop.wall_now(), std::move(by), "ACL DELUSER", fmt::format("{}", fmt::join(names, " ")));
   auto make = [names = std::move(names)](const UserTable& users) -> Result<std::map<std::string, std::string>> {
     std::map<std::string, std::string> removed;
     for (const std::string& name : names) {
@@ -264,8 +269,8 @@ void Access::remove_users(env::Loop& loop, api::AdminService& admin, Client by, 
   propose(std::make_shared<Change>(Change{.access = this,
                                           .loop = &loop,
                                           .admin = &admin,
-                                          .by = std::move(by),
-                                          .what = std::move(what),
+                                          .line = std::move(line),
+                                          .valid_details = {},
                                           .make = std::move(make),
                                           .done = std::move(done),
                                           .until = loop.now() + kChangeTimeout,
@@ -297,24 +302,6 @@ std::vector<Refusal> Access::refusals() const {
 void Access::forget_refusals() {
   const std::lock_guard lock(mutex_);
   refusals_.clear();
-}
-
-void Access::write_audit(AuditBudget& budget, MonoTime now, const Client& by, std::string_view what) {
-  uint64_t left_out = 0;
-  {
-    const std::lock_guard lock(mutex_);
-    if (now >= budget.second + Millis(1'000)) {
-      budget.second = now;
-      budget.lines = 0;
-    }
-    if (++budget.lines > kAuditLinesPerSecond) {
-      ++budget.left_out;
-      return;
-    }
-    left_out = std::exchange(budget.left_out, 0);
-  }
-  log::info("audit: '{}' from {}: {}{}", api::key_text(by.user), by.address, what,
-            left_out == 0 ? "" : fmt::format(" ({} more lines were left out)", left_out));
 }
 
 }  // namespace flux::server::access

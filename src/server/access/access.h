@@ -17,18 +17,12 @@
 #include "api/users.h"
 #include "base/types.h"
 #include "env/loop.h"
+#include "server/access/audit_line.h"
 #include "server/access/authorization.h"
 #include "server/access/login_delays.h"
 #include "server/access/user_table.h"
 
 namespace flux::server::access {
-
-// A client, as the records of logins, refusals and changes name him.
-struct Client {
-  std::string user;     // as whom he is logged in
-  std::string address;  // HOST:PORT
-  std::string details;  // the line of CLIENT LIST, or a part of it
-};
 
 // An entry of ACL LOG: refusals that differ only in time are counted together.
 struct Refusal {
@@ -43,8 +37,8 @@ struct Refusal {
 
 class Access {
  public:
-  // Passwords are hashed on `hashing`, which needs a thread of its own. Both outlive this object.
-  Access(const api::UserSource& source, env::Executor& hashing);
+  // Passwords are hashed on `hashing`, which needs a thread of its own. All outlive this object.
+  Access(const api::UserSource& source, env::Executor& hashing, AuditLog* audit = nullptr);
 
   // A number that changes with every change of users.
   uint64_t version() const { return source_.version(); }
@@ -60,8 +54,9 @@ class Access {
 
   // Changes a user by the modifiers of ACL SETUSER, or creates him. `done` runs later on `loop`.
   using Done = absl::AnyInvocable<void(Status)>;
+  enum class Exists : uint8_t { kMaybe, kNo, kYes };  // the change fails otherwise
   void change_user(env::Loop& loop, api::AdminService& admin, Client by, std::string name,
-                   std::vector<std::string> modifiers, Done done);
+                   std::vector<std::string> modifiers, Done done, Exists exists = Exists::kMaybe);
   // Removes the users of these names that exist, and answers with their number.
   using Removed = absl::AnyInvocable<void(Result<size_t>)>;
   void remove_users(env::Loop& loop, api::AdminService& admin, Client by, std::vector<std::string> names, Removed done);
@@ -70,9 +65,8 @@ class Access {
   std::vector<Refusal> refusals() const;  // the newest first
   void forget_refusals();
 
-  // Writes a line about a change to the log of the node: "audit: USER from ADDRESS: WHAT". At most so many in a second
-  // that they cannot flood it; the rest is counted. `what` has no secrets.
-  void audit(MonoTime now, const Client& by, std::string_view what) { write_audit(changes_, now, by, what); }
+  AuditLog* audit_log() const { return audit_; }
+  uint64_t failed_logins() const { return failed_logins_; }
 
  private:
   struct Login;
@@ -87,15 +81,10 @@ class Access {
   std::string fingerprint(const Login& login) const;
   static void propose(const std::shared_ptr<Change>& change);
 
-  struct AuditBudget {
-    MonoTime second;
-    int lines = 0;
-    uint64_t left_out = 0;
-  };
-  void write_audit(AuditBudget& budget, MonoTime now, const Client& by, std::string_view what);
-
   const api::UserSource& source_;
   env::Executor& hashing_;
+  AuditLog* const audit_;
+  std::atomic<uint64_t> failed_logins_ = 0;
   const std::string process_key_;
   LoginDelays delays_;
   std::atomic<size_t> hashes_ = 0;  // waiting or being computed, for logins
@@ -110,8 +99,6 @@ class Access {
   // connections at once. Guarded by mutex_.
   std::map<std::string, std::vector<std::shared_ptr<Login>>> under_way_;
   std::deque<Refusal> refusals_;  // the newest first; guarded by mutex_
-  AuditBudget changes_;           // guarded by mutex_
-  AuditBudget failures_;          // guarded by mutex_
 };
 
 }  // namespace flux::server::access

@@ -103,10 +103,21 @@ Status Principal::check(const acl::Use& use) {
                            .client = details(),
                            .when = loop_->now()});
   }
+  if (!is_only_trying_) audit_refusal(command);
   if (proof_ == Proof::kNone) return {ErrorCode::kUnauthenticated, "log in first: this needs more rights"};
   return {ErrorCode::kPermissionDenied,
           is_key ? fmt::format("the user '{}' may not use this key with '{}'", api::key_text(name_), command)
                  : fmt::format("the user '{}' has no permission for '{}'", api::key_text(name_), command)};
+}
+
+AuditLine Principal::audit(std::string action, std::string details, Repeats repeats) const {
+  AuditLog* const log = access_ != nullptr ? access_->audit_log() : proxy_ != nullptr ? proxy_->audit_log() : nullptr;
+  return {log, loop_->wall_now(), {name_, address_, {}, door_}, std::move(action), std::move(details), repeats};
+}
+
+void Principal::audit_refusal(std::string_view command) const {
+  if (command == "flux.forward") return;  // fluxctl tries it unasked
+  audit(action_of(command), {}, Repeats::kCountedRefusals).end_as("denied");
 }
 
 bool Principal::passes(absl::FunctionRef<Status()> checks) {

@@ -32,7 +32,10 @@ class Principal {
   // The name of the user, also if he exists no longer.
   const std::string& name() const { return name_; }
   const std::string& address() const { return address_; }
-  Client client() const { return {.user = name_, .address = address_, .details = details()}; }
+  Client client() const { return {.user = name_, .address = address_, .details = details(), .door = door_}; }
+  // Begins a line of the audit stream about an act of this client.
+  AuditLine audit(std::string action, std::string details = {}, Repeats repeats = Repeats::kRecorded) const;
+  void audit_refusal(std::string_view command) const;
 
   // The name in the client's certificate. Until he logs in, he is the user of this name, if there is one who is on;
   // otherwise he is the default user, as without a certificate.

@@ -10,8 +10,10 @@
 #include "acl/commands.h"
 #include "admin/changes.h"
 #include "admin/views.h"
+#include "server/audited_requests.h"
 #include "server/grpc/answer.h"
 #include "server/grpc/services.h"
+#include "server/operations.h"
 
 namespace flux::server::grpc {
 namespace {
@@ -22,14 +24,50 @@ using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 using rpc::CallPtr;
 
-template <typename Response>
-void answer_json(const CallPtr& call, const boost::json::value& value) {
-  Response response;
+void answer_json(const CallPtr& call, const boost::json::value& value, Message& response) {
   util::JsonParseOptions options;
   options.ignore_unknown_fields = true;  // such as "ok"
   const auto status = util::JsonStringToMessage(boost::json::serialize(value), &response, options);
   if (!status.ok()) return fail(*call, Status(ErrorCode::kCorruption, std::string(status.message())));
   answer(*call, response);
+}
+
+template <typename Response>
+void answer_json(const CallPtr& call, const boost::json::value& value) {
+  Response response;
+  answer_json(call, value, response);
+}
+
+Result<std::string> json_of(const Message& message) {
+  std::string text;
+  util::JsonPrintOptions options;
+  options.preserve_proto_field_names = true;
+  const auto printed = util::MessageToJsonString(message, &text, options);
+  if (!printed.ok()) return invalid_argument(std::string(printed.message()));
+  return text;
+}
+
+rpc::Method method_of(const OperatorRow& row, const LoopServices& services) {
+  const auto* const described =
+      proto::ChangeRequest::descriptor()->file()->service(0)->FindMethodByName(std::string(row.grpc_method));
+  FLUX_CHECK(described != nullptr, "cluster.proto lacks {}", row.grpc_method);
+  const auto make = [](const google::protobuf::Descriptor* type) {
+    return std::unique_ptr<Message>(google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
+  };
+  const auto take = [&row, &services, described, make](const CallPtr& call, std::string_view bytes) {
+    if (!may(*call, {.command = acl::find_command(row.right)})) return;
+    if (bytes.size() > 64_KiB) return fail(*call, {ErrorCode::kTooLarge, "the request has more than 64 KiB"});
+    const std::unique_ptr<Message> request = make(described->input_type());
+    const Result<std::string> text = request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))
+                                         ? json_of(*request)
+                                         : invalid_argument("the request is not a message of this method");
+    if (!text.ok()) return fail(*call, text.status());
+    row.run({services, context_of(*call).principal->client()}, *text,
+            [call, described, make](const Result<boost::json::object>& result) {
+              result.ok() ? answer_json(call, *result, *make(described->output_type())) : fail(*call, result.status());
+            });
+  };
+  return {.take = take, .receive = nullptr};
 }
 
 // Whether the user may see the cluster, or change it.
@@ -40,13 +78,6 @@ bool may_look(const CallPtr& call) {
 bool may_change(const CallPtr& call) {
   static const acl::CommandId kCluster = acl::find_command("flux.cluster");
   return may(*call, {.command = kCluster});
-}
-
-// Notes who has asked for a change of the cluster, and how it ended.
-void audit(const LoopServices& services, const CallPtr& call, std::string_view what, const Status& status) {
-  if (services.access == nullptr) return;
-  services.access->audit(services.loop->now(), context_of(*call).principal->client(),
-                         fmt::format("{} -> {}", what, status.to_string()));
 }
 
 void get_configuration(ConfigNum num, const LoopServices& services, const CallPtr& call) {
@@ -73,11 +104,7 @@ void get_node_info(const proto::GetNodeInfoRequest&, const LoopServices& service
 
 // Returns the message as the JSON of the HTTP door. Protobuf leaves out empty lists, and quotes numbers of 64 bits.
 Result<std::string> body_of(const Message& message, const admin::Change& row) {
-  std::string text;
-  util::JsonPrintOptions options;
-  options.preserve_proto_field_names = true;
-  const auto printed = util::MessageToJsonString(message, &text, options);
-  if (!printed.ok()) return invalid_argument(std::string(printed.message()));
+  FLUX_TRY(const std::string text, json_of(message));
   boost::json::object body = boost::json::parse(text).as_object();
   for (const auto& field : admin::body_of({.request = row.request, .expected = {}})) {
     if (field.value().is_array()) body.insert(field);  // a list that is required
@@ -97,13 +124,13 @@ void change(const admin::Change& row, const Message& message, ConfigNum expected
   Result<api::ClusterChange> change = body.ok() ? admin::parse_change(row, *body) : body.status();
   if (!change.ok()) return fail(*call, change.status());
   change->expected = expected;
-  services.admin->change_cluster(
-      std::move(change).value(),
-      [call, &services, what = fmt::format("/cluster/{} {}", row.path, *body)](const api::ClusterReply& reply) {
-        audit(services, call, what, reply.status);
-        if (!reply.status.ok()) return fail(*call, reply.status);
-        answer_json<proto::ChangeResponse>(call, admin::to_json(reply));
-      });
+  services.admin->change_cluster(std::move(change).value(),
+                                 [call, body = *body, line = context_of(*call).principal->audit(std::string(row.path))](
+                                     const api::ClusterReply& reply) mutable {
+                                   end_change(line, body, reply.status);
+                                   if (!reply.status.ok()) return fail(*call, reply.status);
+                                   answer_json<proto::ChangeResponse>(call, admin::to_json(reply));
+                                 });
 }
 
 void change_any(const proto::ChangeRequest& request, const LoopServices& services, const CallPtr& call) {
@@ -130,9 +157,11 @@ void move(const proto::MoveShard& request, const LoopServices& services, const C
 
 void transfer_leader(const proto::TransferLeaderRequest& request, const LoopServices& services, const CallPtr& call) {
   if (!may_change(call)) return;
-  services.admin->transfer_leader(GroupId(request.group()), NodeId(request.target()),
-                                  [call, &services](const Status& status) {
-                                    audit(services, call, "TransferLeader", status);
+  const admin::TransferLeader wanted{GroupId(request.group()), NodeId(request.target())};
+  access::AuditLine line = context_of(*call).principal->audit("leader/transfer", serialize(admin::to_json(wanted)));
+  services.admin->transfer_leader(wanted.group, wanted.target,
+                                  [call, line = std::move(line)](const Status& status) mutable {
+                                    line.end(status);
                                     if (!status.ok()) return fail(*call, status);
                                     answer(*call, proto::TransferLeaderResponse());
                                   });
@@ -141,9 +170,10 @@ void transfer_leader(const proto::TransferLeaderRequest& request, const LoopServ
 }  // namespace
 
 void add_cluster_methods(rpc::Methods& methods, const LoopServices& services) {
-  const auto add = [&](const char* name, rpc::Method method) {
+  const auto add = [&](std::string_view name, rpc::Method method) {
     methods.emplace(fmt::format("/fluxkv.v1.Cluster/{}", name), std::move(method));
   };
+  for (const OperatorRow& row : operator_rows()) add(row.grpc_method, method_of(row, services));
   add("GetClusterStatus", method(services, get_cluster_status));
   add("GetNodeInfo", method(services, get_node_info));
   add("Query", method(services, query));

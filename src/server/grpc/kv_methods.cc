@@ -315,8 +315,8 @@ class ExecuteCall final : public DoorCall {
     write.session = options_.session;
     write.durability = options_.durability;
     if (!prepare(*call_, write, request_.keyspace())) return {};
-    services_.kv->write(write,
-                        [call = call_, format](const api::WriteReply& reply) { answer_execute(*call, reply, format); });
+    services_.kv->write(
+        write, audited([call = call_, format](const api::WriteReply& reply) { answer_execute(*call, reply, format); }));
     return {};
   }
 
@@ -324,8 +324,8 @@ class ExecuteCall final : public DoorCall {
     FLUX_TRY(const ReadLevel level, level_of(request_.consistency(), services_.default_level));
     level.set_in(read);
     if (!prepare(*call_, read, request_.keyspace())) return {};
-    services_.kv->read(read,
-                       [call = call_, format](const api::ReadReply& reply) { answer_execute(*call, reply, format); });
+    services_.kv->read(
+        read, audited([call = call_, format](const api::ReadReply& reply) { answer_execute(*call, reply, format); }));
     return {};
   }
 

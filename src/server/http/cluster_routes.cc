@@ -1,6 +1,8 @@
 #include "server/http/cluster_routes.h"
 
+#include <boost/json/serialize.hpp>
 #include "admin/changes.h"
+#include "server/operations.h"
 
 namespace flux::server::http {
 namespace {
@@ -33,9 +35,43 @@ void post_cluster(const Request& request, const LoopServices& services, Respond 
                                  });
 }
 
+void run_operator_row(const Request& request, const LoopServices& services, Respond respond) {
+  const OperatorRow& row = *std::ranges::find(operator_rows(), request.path, &OperatorRow::path);
+  boost::json::object query;
+  // A route without fields takes any query, such as one that defeats a cache.
+  if (!row.request_schema().at("required").get_array().empty()) {
+    for (const auto& [name, value] : request.query) query[name] = value;
+  }
+  row.run({services, request.client}, row.method == "GET" ? serialize(query) : request.body,
+          [respond = std::move(respond)](Result<boost::json::object> answer) mutable {
+            respond(answer.ok() ? Response{.body = pretty(*std::move(answer))} : error_response(answer.status()));
+          });
+}
+
+Operation operation_of(const OperatorRow& row) {
+  Operation operation{.method = row.method,
+                      .path = std::string(row.path),
+                      .what = row.summary,
+                      .handler = run_operator_row,
+                      .command = row.right,
+                      .is_untimed = true,
+                      .answer_schema = row.answer_schema};
+  if (row.method == "POST") operation.body_type = "application/json", operation.body_schema = row.request_schema;
+  if (row.request_schema().at("properties").get_object().contains("node"))
+    operation.parameters = {{"query", "node", "Name or id of the node"}};
+  return operation;
+}
+
+// Who may report a backup may as well withdraw its report.
+bool forgets_one_backup(const Request& request) {
+  const Result<api::ClusterChange> change = admin::parse_change(admin::change_of(api::ForgetBackups()), request.body);
+  return change.ok() && std::get<api::ForgetBackups>(change->request).repository != 0;
+}
+
 }  // namespace
 
 void add_cluster_operations(Operations& operations) {
+  for (const OperatorRow& row : operator_rows()) operations.push_back(operation_of(row));
   operations.push_back({.method = "GET",
                         .path = "/cluster",
                         .what = "Describes the cluster",
@@ -60,6 +96,7 @@ void add_cluster_operations(Operations& operations) {
                           .body_type = "application/json",
                           .body_schema = [&row] { return admin::body_schema(row); },
                           .answer_schema = admin::schema_of<api::ClusterReply>});
+    if (std::holds_alternative<api::ForgetBackups>(row.request)) operations.back().serves_export = forgets_one_backup;
   }
 }
 

@@ -4,6 +4,8 @@
 
 #include <boost/json.hpp>
 
+#include "api/command_scope.h"
+#include "commands/table.h"
 #include "server/access/judge.h"
 #include "server/change_json.h"
 #include "server/door_call.h"
@@ -84,24 +86,51 @@ class HttpCall final : public DoorCall {
   Status send(api::WriteRequest write, commands::TreeFormat format) override {
     FLUX_RETURN_IF_ERROR(apply_write_headers(request_, write));
     FLUX_RETURN_IF_ERROR(access::check_write(*request_.principal, write, name_));
+    if (has_condition()) return send_guarded(write, format);
     services_.kv->write(
-        write, [respond = std::move(respond_), format, is_long = is_long_](const api::WriteReply& reply) mutable {
-          respond(response_to(reply, format, is_long));
-        });
+        write, audited([respond = std::move(respond_), format, is_long = is_long_](
+                           const api::WriteReply& reply) mutable { respond(response_to(reply, format, is_long)); }));
     return {};
   }
 
   Status send(api::ReadRequest read, commands::TreeFormat format) override {
+    if (has_condition()) return takes_no_condition();
     FLUX_TRY(const ReadLevel level, level_of(request_, services_));
     level.set_in(read);
     if (request_.trace) read.trace = &*request_.trace;
     FLUX_RETURN_IF_ERROR(access::check_read(*request_.principal, read, name_));
     services_.kv->read(
-        read, [respond = std::move(respond_), format, is_long = is_long_](const api::ReadReply& reply) mutable {
+        read, audited([respond = std::move(respond_), format, is_long = is_long_](const api::ReadReply& reply) mutable {
           Response response = response_to(reply, format, is_long);
           if (!response.error) response.headers.emplace_back("Flux-Served", served_text(reply));
           respond(std::move(response));
-        });
+        }));
+    return {};
+  }
+
+  bool has_condition() const {
+    return !request_.headers["If-Match"].empty() || !request_.headers["If-None-Match"].empty();
+  }
+  static Status takes_no_condition() {
+    return invalid_argument("only a command that writes one key takes If-Match or If-None-Match");
+  }
+
+  Status send_guarded(api::WriteRequest write, commands::TreeFormat format) {
+    if (write.commands.size() != 1 || write.all_or_nothing) return takes_no_condition();
+    const api::CommandScope scope = api::scope_of(write.commands[0]);
+    if (scope.keys().size() != 1) return takes_no_condition();
+    FLUX_TRY(const api::Compare guard, guard_of(request_, scope.keys()[0].key));
+    const api::Command guarded[] = {guard, write.commands[0]};
+    write.commands = guarded;
+    write.branches.compares = 1;
+    services_.kv->write(
+        write, audited([respond = std::move(respond_), format, is_long = is_long_](api::WriteReply reply) mutable {
+          if (reply.status.ok() && !reply.results.empty()) {
+            if (!reply.results[0].applied) return respond(condition_failed());
+            reply.results.erase(reply.results.begin());
+          }
+          respond(response_to(reply, format, is_long));
+        }));
     return {};
   }
 
@@ -114,8 +143,6 @@ class HttpCall final : public DoorCall {
 // Takes `respond` if it succeeds.
 Status begin_command(const Request& request, const LoopServices& services, Respond& respond) {
   FLUX_RETURN_IF_ERROR(request.check_parameters({"keyspace"}));
-  if (!request.headers["If-Match"].empty() || !request.headers["If-None-Match"].empty())
-    return invalid_argument("a command takes no If-Match or If-None-Match; use its own options, such as NX");
   FLUX_TRY(const api::KeyspaceRef keyspace, keyspace_of(request, *services.admin));
   FLUX_TRY(const std::vector<std::string> texts, words_of(request.body));
   const std::vector<std::string_view> words(texts.begin(), texts.end());
@@ -128,6 +155,18 @@ Status begin_command(const Request& request, const LoopServices& services, Respo
 
 void post_command(const Request& request, const LoopServices& services, Respond respond) {
   if (const Status status = begin_command(request, services, respond); !status.ok()) respond(error_response(status));
+}
+
+void get_commands(const Request&, const LoopServices&, Respond respond) {
+  json::array all;
+  for (const commands::Command& top : commands::data_table().all()) {
+    for (const commands::Command& each : top.subcommands.empty() ? std::span(&top, 1) : top.subcommands) {
+      if (!each.flushes)
+        all.push_back(
+            json::object{{"name", access::action_of(each.name)}, {"syntax", each.syntax}, {"summary", each.summary}});
+    }
+  }
+  respond({.body = json::serialize(json::object{{"commands", std::move(all)}})});
 }
 
 json::object bytes_schema() {
@@ -157,11 +196,21 @@ void add_command_operation(Operations& operations) {
                         .what = "Runs a command of Redis on keys: a JSON array of its words",
                         .handler = post_command,
                         .command = kAnyUser,
-                        .parameters = {kKeyspace, kConsistency, kSession, kDurability, kPosition},
+                        .parameters = {kKeyspace,
+                                       kConsistency,
+                                       kSession,
+                                       kDurability,
+                                       kPosition,
+                                       {"header", "If-Match", "For a write of one key: only if the key has this ETag"}},
                         .body_type = "application/json",
                         .body_bytes_max = kCommandBytesMax,
                         .body_schema = words_schema,
                         .answer_schema = answer_schema});
+  operations.push_back({.method = "GET",
+                        .path = "/commands",
+                        .what = "The commands of POST /command, with their syntax",
+                        .handler = get_commands,
+                        .command = kAnyUser});
 }
 
 }  // namespace flux::server::http

@@ -13,6 +13,7 @@
 #include "api/limits.h"
 #include "base/entropy.h"
 #include "base/text.h"
+#include "commands/formatters.h"
 #include "server/change_json.h"
 #include "server/find_keyspace.h"
 #include "server/listing.h"
@@ -172,10 +173,6 @@ void set_value(std::string_view value, std::string_view range, Response& respons
   }
 }
 
-Response condition_failed() {
-  return error_response({ErrorCode::kPrecondition, "the key is not as If-Match or If-None-Match wants it"});
-}
-
 json::object listed(const api::Item& item, bool values) {
   json::object object;
   add_bytes(object, "key", item.key);
@@ -258,6 +255,47 @@ void list_lines(const LoopServices& services, ListRequest request, uint64_t item
   });
 }
 
+// A page whose items have their sizes. The list tells those of strings, and each other key takes a read.
+struct SizedPage {
+  Respond respond;
+  api::KeyspaceRef keyspace;
+  json::array items = {};
+  std::map<size_t, std::string> collections = {};  // their keys, by their places in `items`
+  Result<std::string> cursor = std::string();
+  size_t answers = 0;  // of those reads and of the list
+
+  void count_answer() {
+    if (answers++ < collections.size()) return;
+    respond(cursor.ok() ? page_of(std::move(items), keyspace, *cursor) : error_response(cursor.status()));
+  }
+};
+
+void list_sizes(api::KvService& kv, ListRequest list, Respond respond) {
+  const auto page = std::make_shared<SizedPage>(SizedPage{std::move(respond), list.keyspace});
+  const auto add = [page](const api::Item& item, WallMillis) {
+    if (item.type != api::ValueType::kString) page->collections.emplace(page->items.size(), item.key);
+    page->items.emplace_back(listed(item, false)).get_object()["bytes"] = item.value.size() + item.omitted_bytes;
+    return listed_bytes(item);
+  };
+  list.values = true;
+  list_page(kv, list, add, [&kv, level = list.level, page](Result<std::string> cursor) {
+    page->cursor = std::move(cursor);
+    for (const auto& [place, key] : page->collections) {
+      const std::string_view keys[] = {key};
+      api::ReadRequest read{.what = api::GetRequest{.keys = keys, .query = {api::Aspect::kMemory}},
+                            .keyspace = page->keyspace};
+      level.set_in(read);
+      kv.read(read, [page, at = place](const api::ReadReply& reply) {
+        if (reply.status.ok())
+          page->items[at].get_object()["bytes"] = commands::first_number(reply.items[0].value).value_or(0);
+        if (!reply.status.ok()) page->cursor = reply.status;
+        page->count_answer();
+      });
+    }
+    page->count_answer();
+  });
+}
+
 // Reads the query of a list.
 Result<ListRequest> list_request(const Request& request, const LoopServices& services) {
   const api::AdminService& admin = *services.admin;
@@ -282,7 +320,8 @@ Result<ListRequest> list_request(const Request& request, const LoopServices& ser
   }
   if (request.query.contains("values")) {
     const std::string values = parameter("values");
-    if (values != "yes" && values != "no") return invalid_argument("values is neither yes nor no");
+    if (values != "yes" && values != "no" && values != "sizes")
+      return invalid_argument("values is neither yes nor no nor sizes");
     list.values = values == "yes";
   }
   if (!absl::WebSafeBase64Unescape(parameter("cursor"), &list.cursor))
@@ -345,6 +384,15 @@ Result<std::optional<std::string>> pattern_of(const Request& request) {
 void add_ttl(const api::Item& item, WallMillis clock, Response& response) {
   if (!item.deadline) return;
   response.headers.emplace_back("Flux-TTL", fmt::format("{}", *item.deadline - std::min(*item.deadline, clock)));
+}
+
+Response condition_failed() {
+  return error_response({ErrorCode::kPrecondition, "the key is not as If-Match or If-None-Match wants it"});
+}
+
+Result<api::Compare> guard_of(const Request& request, std::string_view key) {
+  FLUX_TRY(const Wanted wanted, wanted_of(request));
+  return api::Compare{.key = key, .condition = wanted.condition, .if_version = wanted.version};
 }
 
 void change_key(const Request& request, const LoopServices& services, const api::Command& command, bool must_exist,
@@ -476,6 +524,8 @@ void close_session(const Request& request, const LoopServices& services, Respond
 void list_keys(const Request& request, const LoopServices& services, Respond respond) {
   const Result<ListRequest> list = list_request(request, services);
   if (!list.ok()) return respond(error_response(list.status()));
+  if (request.query.contains("values") && request.query.at("values") == "sizes")
+    return list_sizes(*services.kv, *list, std::move(respond));
   const Result<std::optional<std::string>> accept = request.header("Accept");
   if (accept.ok() && *accept && (*accept)->find(kLinesType) != std::string::npos) {
     return list_lines(services, *list, request.query.contains("limit") ? list->keys_max : UINT64_MAX,

@@ -40,6 +40,9 @@ Result<std::optional<std::string>> pattern_of(const Request& request);
 std::string tag_of(Version version);
 // Adds Flux-TTL if the item has a deadline.
 void add_ttl(const api::Item& item, WallMillis clock, Response& response);
+// The Compare that If-Match or If-None-Match makes of a key, and the answer if that does not hold.
+Result<api::Compare> guard_of(const Request& request, std::string_view key);
+Response condition_failed();
 // Carries out a command on the request's key if the key is as If-Match or If-None-Match wants it, and answers with 204.
 void change_key(const Request& request, const LoopServices& services, const api::Command& command, bool must_exist,
                 Respond respond);

@@ -155,7 +155,32 @@ static void add_transaction_metrics(MetricsBuilder& builder, const api::NodeStat
                 static_cast<double>(oldest_ms) / 1e3);
 }
 
+void add_quota_metrics(MetricsBuilder& builder, const std::vector<api::QuotaUse>& quotas) {
+  using Quota = api::KeyspaceQuota;
+  // The samples of a metric must stand together.
+  const auto add = [&](const char* metric, const char* help, Quota api::QuotaUse::* side) {
+    for (const api::QuotaUse& use : quotas) {
+      for (const auto& [name, member] :
+           {std::pair("bytes", &Quota::bytes), {"keys", &Quota::keys}, {"rate", &Quota::rate}}) {
+        const uint64_t amount = (use.*side).*member;
+        if (amount != 0 || side == &api::QuotaUse::used)
+          builder.gauge(metric, help, static_cast<double>(amount), {{"keyspace", use.keyspace}, {"resource", name}});
+      }
+    }
+  };
+  add("fluxkv_quota_used", "Bytes, keys or requests a second of a keyspace with a quota, in the whole cluster.",
+      &api::QuotaUse::used);
+  add("fluxkv_quota_limit", "The quota for them.", &api::QuotaUse::limit);
+  for (const api::QuotaUse& use : quotas) {
+    builder.gauge("fluxkv_quota_refusing", "1 while the keyspace refuses growth.", use.is_full() && !use.evicts ? 1 : 0,
+                  {{"keyspace", use.keyspace}});
+  }
+}
+
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
+  if (status.disk_free_bytes != UINT64_MAX)
+    builder.gauge("fluxkv_disk_free_bytes", "Free space on the disk of the data directory.",
+                  static_cast<double>(status.disk_free_bytes));
   add_upkeep_metrics(builder, status);
   add_copy_metrics(builder, status);
   add_transaction_metrics(builder, status);

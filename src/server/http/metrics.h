@@ -38,5 +38,6 @@ class MetricsBuilder {
 };
 
 void add_status_metrics(MetricsBuilder& builder, const api::NodeStatus& status);
+void add_quota_metrics(MetricsBuilder& builder, const std::vector<api::QuotaUse>& quotas);
 
 }  // namespace flux::server::http

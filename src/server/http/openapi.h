@@ -62,6 +62,8 @@ struct Operation {
   using Schema = std::function<boost::json::object()>;
   Schema body_schema = {};
   Schema answer_schema = {};
+  // If it returns true for a request, the right to flux.backup is enough, too.
+  bool (*serves_export)(const Request&) = nullptr;
 
   bool matches(std::string_view request_path) const;
 };

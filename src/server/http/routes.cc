@@ -5,12 +5,15 @@
 
 #include <algorithm>
 #include <boost/json.hpp>
+#include <cstring>
 
 #include "admin/changes.h"
 #include "api/errors.h"
 #include "api/key_text.h"
 #include "api/limits.h"
+#include "base/log.h"
 #include "base/text.h"
+#include "server/audited_requests.h"
 #include "server/http/cluster_routes.h"
 #include "server/http/command_route.h"
 #include "server/http/console_routes.h"
@@ -64,10 +67,11 @@ void get_ready(const Request& request, api::AdminService& admin, Respond respond
 }
 
 void get_metrics(const LoopServices& services, const AddMetrics& add_metrics, Respond respond) {
-  services.admin->status([&add_metrics, is_node = services.proxy == nullptr,
+  services.admin->status([&add_metrics, quotas = services.admin->quotas(), is_node = services.proxy == nullptr,
                           respond = std::move(respond)](const api::NodeStatus& status) mutable {
     MetricsBuilder builder;
     if (is_node) add_status_metrics(builder, status);
+    add_quota_metrics(builder, quotas);
     std::vector<prometheus::MetricFamily> families = builder.take();
     if (add_metrics) add_metrics(families);
     respond({.content_type = "text/plain; version=0.0.4; charset=utf-8",
@@ -137,6 +141,10 @@ void with_request_and_admin(const Request& request, const LoopServices& services
 
 void get_live(const Request&, const LoopServices&, Respond respond) {
   respond({.content_type = "text/plain; charset=utf-8", .body = "ok\n"});
+}
+
+void get_log(const Request&, const LoopServices&, Respond respond) {
+  respond({.content_type = "text/plain; charset=utf-8", .body = log::recent_lines()});
 }
 
 void get_description(const Request&, const LoopServices&, Respond respond);
@@ -209,7 +217,7 @@ std::vector<Operation> all_operations() {
                       {"query", "match", "Only keys that match this pattern, as in SCAN"},
                       {"query", "end", "The end of the keys, excluded; only in a range keyspace"},
                       {"query", "limit", "The most items of a page, up to 10,000"},
-                      {"query", "values", "no: only the keys"},
+                      {"query", "values", "no: only the keys; sizes: with the bytes of each value"},
                       {"query", "cursor", "The cursor of the page before"}}},
       {.method = "GET",
        .path = "/watch",
@@ -297,6 +305,12 @@ std::vector<Operation> all_operations() {
        .handler = get_settings,
        .command = "config"},
       {.method = "GET",
+       .path = "/debug/log",
+       .what = "The newest lines of the node's log",
+       .handler = get_log,
+       .command = "debug",
+       .answer_type = kText},
+      {.method = "GET",
        .path = "/debug/profile",
        .what = "A profile of the CPU time of the next seconds, for pprof",
        .handler = get_profile,
@@ -356,13 +370,12 @@ Response refuse_page() {
 }
 
 // Notes who has asked for a change of the cluster, and how it ended.
-Respond with_audit(const Request& request, const LoopServices& services, Respond respond) {
-  if (services.access == nullptr) return respond;
-  constexpr size_t kShownBytesMax = 200;
-  std::string what = fmt::format("{} {}", request.path, api::key_text(request.body.substr(0, kShownBytesMax)));
-  return [&services, client = request.client, what = std::move(what),
+Respond audit_change(const Request& request, Respond respond) {
+  if (request.principal == nullptr) return respond;
+  const std::string action = request.path.substr(request.path.starts_with("/cluster/") ? std::strlen("/cluster/") : 1);
+  return [line = request.principal->audit(action), body = request.body,
           respond = std::move(respond)](Response response) mutable {
-    services.access->audit(services.loop->now(), client, fmt::format("{} -> {}", what, response.status));
+    end_change(line, body, response.error.value_or(Status()));
     respond(std::move(response));
   };
 }
@@ -414,6 +427,9 @@ Status check_rights(const Operation* operation, const Request& request, access::
   const access::AccountPtr& account = principal.account();
   if (account == nullptr) return {ErrorCode::kUnauthenticated, "log in first"};
   if (operation == nullptr || operation->command == kAnyUser || account->user.may_everything()) return {};
+  // route() judges such a request when it has the body.
+  if (operation->serves_export != nullptr && account->user.may({.command = acl::find_command("flux.backup")}))
+    return {};
   const auto parameter = [&](const char* name) {
     const auto given = request.query.find(name);
     return given == request.query.end() ? std::string_view() : std::string_view(given->second);
@@ -459,7 +475,11 @@ void route(const Operations& operations, const Request& request, const LoopServi
       continue;
     }
     if (method != "GET" && request.is_from_page()) return respond(refuse_page());
-    if (each.command == kAdministration) respond = with_audit(request, services, std::move(respond));
+    if (each.serves_export != nullptr && request.principal != nullptr && !each.serves_export(request)) {
+      const Status right = request.principal->check({.command = acl::find_command(each.command)});
+      if (!right.ok()) return respond(error_response(right));
+    }
+    if (each.command == kAdministration && each.body_type == kJson) respond = audit_change(request, std::move(respond));
     if (each.handler == nullptr) return get_metrics(services, add_metrics, std::move(respond));
     return each.handler(request, services, std::move(respond));
   }

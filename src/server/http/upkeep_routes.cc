@@ -4,11 +4,13 @@
 #include <boost/json.hpp>
 
 #include "admin/views.h"
+#include "api/backup_calls.h"
 #include "api/limits.h"
 #include "api/tool_calls.h"
 #include "api/upkeep.h"
 #include "server/http/json.h"
 #include "server/http/metrics.h"
+#include "server/http/tool_audit.h"
 
 namespace flux::server::http {
 namespace {
@@ -68,15 +70,27 @@ void get_upkeep(const Request&, const LoopServices& services, Respond respond) {
   });
 }
 
+// A backup tells as much.
+bool only_describes(const Request& request) {
+  if (request.body.size() > 1_KiB) return false;
+  const Result<std::string_view> bytes = api::without_checksum(request.body);
+  const Result<api::RestoreCall> call = read_fields<api::RestoreCall>(bytes.ok() ? *bytes : "", "a call");
+  return call.ok() && (std::holds_alternative<api::GetState>(*call) || std::holds_alternative<api::CountKeys>(*call));
+}
+
 template <api::Tool tool>
 void post_call(const Request& request, const LoopServices& services, Respond respond) {
   const Result<std::string_view> call = api::without_checksum(request.body);
   if (!call.ok()) return respond(error_response(invalid_argument(call.status().message())));
-  services.admin->call(tool, std::string(*call), [respond = std::move(respond)](Result<std::string> answer) mutable {
-    if (!answer.ok()) return respond(error_response(answer.status()));
-    api::append_checksum(*answer);
-    respond({.content_type = "application/octet-stream", .body = std::move(answer).value()});
-  });
+  access::AuditLine line =
+      request.principal != nullptr ? audit_tool_call(*request.principal, tool, *call) : access::AuditLine();
+  services.admin->call(tool, std::string(*call),
+                       [line = std::move(line), respond = std::move(respond)](Result<std::string> answer) mutable {
+                         line.end(answer.status());
+                         if (!answer.ok()) return respond(error_response(answer.status()));
+                         api::append_checksum(*answer);
+                         respond({.content_type = "application/octet-stream", .body = std::move(answer).value()});
+                       });
 }
 
 }  // namespace
@@ -110,6 +124,7 @@ void add_upkeep_operations(Operations& operations) {
   using enum api::Tool;
   add_call(kBackup, "A call of 'fluxkv backup'", post_call<kBackup>, "flux.backup", 1_MiB);
   add_call(kRestore, "A call of 'fluxkv restore'", post_call<kRestore>, "flux.restore", api::kEntryBytesMax);
+  operations.back().serves_export = only_describes;
   add_call(kRecovery, "A call of 'fluxctl recover'", post_call<kRecovery>, "flux.cluster", 8_MiB);
 }
 

@@ -12,6 +12,17 @@ namespace flux::server::resp {
 // `bytes`: of the request.
 bool admit(Session& session, const Command* command, Arguments arguments, size_t bytes);
 
+// Counts the current request for the rate of its keyspace, unless the result is kAfterReplies.
+enum class Pace : uint8_t {
+  kNow,
+  kPaused,    // until its time has come
+  kAskAgain,  // when an earlier request is answered, or a pause has ended
+};
+Pace pace_request(Session& session, Arguments arguments);
+
+// Lets the reply to the current request end a line of the audit stream.
+void audit_request(Session& session, Arguments arguments);
+
 // The client, for the records of what was refused or changed.
 access::Client client_of(Session& session);
 

@@ -29,7 +29,8 @@ struct DatabaseCreation {
     }
     creation->session.context().admin.change_cluster(
         {.request = api::CreateKeyspace{.name = creation->name}, .expected = {}},
-        [creation](const api::ClusterReply& reply) { go_on(creation, reply.status); });
+        with_audit(creation->session.principal().audit("keyspace/create", creation->name),
+                   [creation](const api::ClusterReply& reply) { go_on(creation, reply.status); }));
   }
   static void go_on(const std::shared_ptr<DatabaseCreation>& creation, const Status& created) {
     if (creation->is_known()) return creation->done({});

@@ -74,6 +74,7 @@ class DoorImpl final : public Door, public DoorView {
           .one_server = one_server_.get(),
           .hides_cluster = options_.hides_cluster,
       });
+      if (each.traffic != nullptr) per_loop.context->traffic.emplace(*each.traffic);
       if (each.proxy != nullptr) {
         OwnRosters& rosters = per_loop.rosters.emplace(*per_loop.context);
         per_loop.context->on_user = [&rosters](Session& session) { rosters.open(session.principal().caller()); };

@@ -154,6 +154,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   const commands::Table& table = command_table();
   size_t consumed = 0;
   MonoTime began;  // of the first command that may take long
+  const bool is_watched = context_.traffic && context_.traffic->is_watched();
   while (!closing_ && !replies_.is_closed() && consumed < bytes_max) {
     if (pauses_ != 0 || replies_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || replies_.is_full()) {
       hold_back({});
@@ -186,6 +187,14 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       continue;
     }
     current_.command = table.find(parser_.arguments());
+    if (is_watched && current_.command != nullptr && current_.paced != replies_.next()) [[unlikely]] {
+      const Pace pace = pace_request(*this, parser_.arguments());
+      if (pace != Pace::kAskAgain) current_.paced = replies_.next();
+      if (pace != Pace::kNow) {
+        hold_back({});
+        break;
+      }
+    }
     if (current_.command != nullptr && current_.command->may_need_preparing() &&
         preparation_.must_wait(*this, *current_.command, parser_.arguments())) {
       continue;
@@ -277,6 +286,8 @@ void Session::dispatch(Arguments arguments) {
   context_.stats.usage.called(current_.command);
   if (context_.controls.monitors.any() && monitor_ == nullptr) show_to_monitors(*this, arguments);
   if (is_queuing() && is_queued(*current_.command)) return queue_command(*this, arguments);
+  if (current_.command->is_audited()) [[unlikely]]
+    audit_request(*this, arguments);
   if (tracking_ != nullptr) [[unlikely]]
     return run_tracked(arguments);
   current_.command->run(*this, arguments);
@@ -467,6 +478,7 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
   current_.touch = touch_of(queued, arguments, settings_.keyspace.id);
   current_.bytes = 0;
   current_.is_in_exec = true;
+  if (queued.is_audited()) audit_request(*this, arguments);
   queued.run(*this, arguments);
   current_.is_in_exec = false;
 }

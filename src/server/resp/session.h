@@ -208,7 +208,8 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
     bool has_followers = false;  // the client has sent other requests after it
     size_t bytes = 0;
     bool is_in_exec = false;
-  } current_;  // the request that is being begun
+    uint64_t paced = UINT64_MAX;  // the slot of the newest request that pace_request() has counted
+  } current_;                     // the request that is being begun
 
   // Requests under way
   RequestOrder order_;

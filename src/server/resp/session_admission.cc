@@ -8,6 +8,8 @@
 #include "api/slot.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "server/audited_requests.h"
+#include "server/paced_kv.h"
 #include "server/resp/operators/refused_commands.h"
 #include "server/resp/session.h"
 
@@ -109,6 +111,7 @@ bool check_rights(Session& session, Arguments arguments) {
                                             .client = client_of(session).details,
                                             .when = session.context().loop.now()});
   }
+  session.principal().audit_refusal(rule.name);
   session.reply_error(error);
   return false;
 }
@@ -180,10 +183,39 @@ bool admit(Session& session, const Command* command, Arguments arguments, size_t
   return elsewhere.empty();
 }
 
+Pace pace_request(Session& session, Arguments arguments) {
+  // A node holds the requests of a gateway back only for a few seconds.
+  constexpr size_t kUnderWayAtGatewayMax = 16;
+  const Command& command = session.command();
+  SessionContext& context = session.context();
+  if (!context.traffic || command.effect == Effect::kNone || session.account() == nullptr) return Pace::kNow;
+  api::RateLimit* const limit = context.traffic->limit_of(session.keyspace().id);
+  if (limit != nullptr && context.proxy != nullptr && session.replies().size() >= kUnderWayAtGatewayMax)
+    return Pace::kAskAgain;
+  const auto key = static_cast<size_t>(command.first_key);
+  if (context.traffic->busy_keys().is_on() && key > 0 && key < arguments.size() && !command.names_channels())
+    context.traffic->busy_keys().note(session.keyspace().id, arguments[key], context.loop.now());
+  const Micros wait = limit != nullptr ? limit->reserve(1, context.loop.now(), PacedKv::kWaitMax) : Micros(0);
+  if (wait == Micros(0)) return Pace::kNow;
+  session.pause_requests();
+  context.loop.call_after(api::whole_beats(context.loop.now(), std::min(wait, PacedKv::kWaitMax)),
+                          [self = SessionPtr(&session)] {
+                            self->resume_requests();
+                            if (!self->closed()) self->on_pause_ended();
+                          });
+  return wait > PacedKv::kWaitMax ? Pace::kAskAgain : Pace::kPaused;
+}
+
+void audit_request(Session& session, Arguments arguments) {
+  session.replies().audit_next(
+      audit_command(session.principal(), session.command(), arguments, session.keyspace_name()));
+}
+
 access::Client client_of(Session& session) {
   return {.user = session.principal().name(),
           .address = session.info().address,
-          .details = client_line(session.describe(), session.context().loop.now())};
+          .details = client_line(session.describe(), session.context().loop.now()),
+          .door = "resp"};
 }
 
 void log_in(Session& session, access::Credentials credentials, std::string_view way,

@@ -12,6 +12,7 @@
 #include "api/feed_stream.h"
 #include "api/request_log.h"
 #include "api/slot_owners.h"
+#include "api/traffic.h"
 #include "base/byte_budget.h"
 #include "base/counter.h"
 #include "server/loop_services.h"
@@ -142,6 +143,7 @@ struct SessionContext {
   // Is called when a session has begun, and when it has got another user.
   std::function<void(Session&)> on_user = [](Session&) {};
   bool hides_cluster = false;  // see DoorOptions
+  std::optional<api::TrafficGate> traffic = {};
 };
 
 // Passes a message to the subscribers of all nodes, and returns the number of those on this one, or with

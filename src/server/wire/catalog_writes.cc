@@ -6,6 +6,7 @@
 #include "api/system_keys.h"
 #include "base/text.h"
 #include "server/access/judge.h"
+#include "server/audited_requests.h"
 
 namespace flux::server::wire {
 namespace {
@@ -44,6 +45,11 @@ void change_libraries(env::Loop& loop, const ScriptControl& scripts, access::Pri
     return done({.status = std::move(status)});
   }
   if (!scripts.change_libraries) return done({.status = {ErrorCode::kUnsupported, "this node has no libraries"}});
+  const std::string details = change->loads()      ? library_details(change->argument)
+                              : change->restores() ? ""
+                                                   : change->argument;
+  done = with_audit(principal.audit(access::action_of(acl::commands()[command_of_change(*change)].name), details),
+                    std::move(done));
   scripts.change_libraries(loop, *std::move(change),
                            [done = std::move(done)](const Result<std::string>& loaded) mutable {
                              api::WriteReply reply{.status = loaded.status()};
@@ -77,7 +83,8 @@ void write_catalog(const LoopServices& services, const ScriptControl& scripts, a
     if (reply.status.ok()) reply.results.emplace_back();
     done(std::move(reply));
   };
-  if (load == nullptr) return scripts.flush(*services.loop, std::move(answer));
+  if (load == nullptr)
+    return scripts.flush(*services.loop, with_audit(principal.audit("SCRIPT FLUSH"), std::move(answer)));
   scripts.load(*services.loop, load->value, std::move(answer));
 }
 

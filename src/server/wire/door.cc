@@ -16,6 +16,7 @@
 #include "net/peer_acceptor.h"
 #include "net/wire.h"
 #include "server/access/judge.h"
+#include "server/audited_requests.h"
 #include "server/open_feed.h"
 #include "server/request_timer.h"
 #include "server/wire/visible_keys.h"
@@ -99,6 +100,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     DoorStats sum{.connections = acceptor_->connections()};
     for (const auto& [loop, counted] : per_loop_) {
       sum.requests += counted.requests.value();
+      sum.writes_begun += counted.writes_begun.value();
+      sum.writes_ended += counted.writes_ended.value();
       sum.errors += counted.errors.value();
     }
     return sum;
@@ -110,6 +113,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     LoopServices services{};
     Counter requests;
     Counter errors;
+    Counter writes_begun;
+    Counter writes_ended;
     size_t awaits = 0;
     api::DecodedRequest request;         // reused, to save allocations
     std::vector<std::string_view> keys;  // reused, too
@@ -387,7 +392,14 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     request.lane = lane;
     request.durability = durability;
     request.cross_group = call.cross_group != api::CrossGroup::kDefault ? call.cross_group : here.kv->cross_group();
-    here.kv->write(request, [this, &here, call = std::move(call)](const api::WriteReply& reply) {
+    const bool is_named = !keyspace.empty() && here.services.admin != nullptr &&
+                          here.services.admin->keyspace(keyspace) == request.keyspace;
+    access::AuditLine line = audit_write(login->principal, request, is_named ? keyspace : "");
+    ++here.writes_begun;
+    here.kv->write(request, [this, &here, branches = request.branches, call = std::move(call),
+                             line = std::move(line)](const api::WriteReply& reply) mutable {
+      ++here.writes_ended;
+      if (line) end_write(line, branches, reply);
       answer_write(here, call, reply);
     });
   }

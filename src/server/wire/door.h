@@ -33,6 +33,8 @@ struct DoorStats {
   uint64_t connections = 0;  // open now
   uint64_t requests = 0;
   uint64_t errors = 0;  // requests that got an error as answer
+  uint64_t writes_begun = 0;
+  uint64_t writes_ended = 0;
 };
 
 class Door {

@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "server/access/access.h"
 #include "server/access/secret.h"
+#include "server/dry_run.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -57,24 +58,10 @@ void acl_deluser(Session& session, Arguments arguments) {
 }
 
 void acl_dryrun(Session& session, Arguments arguments) {
-  const access::AccountPtr account = session.context().access->table()->find(arguments[0]);
-  if (account == nullptr) return session.reply_error(fmt::format("ERR User '{}' not found", shown(arguments[0])));
-  const Arguments request = arguments.subspan(1);
-  const Command* const command = command_table().find(request);
-  if (command == nullptr || command->lacks_subcommand(request))
-    return session.reply_error(fmt::format("ERR Command '{}' not found", shown(request[0])));
-  if (!command->takes(request)) return session.reply_error("ERR " + command->mistake_in(request));
-  const acl::Use use = use_of(*command, request);
-  const acl::Command& rule = acl::commands()[use.command];
-  const acl::Decision decision = account->user.check(use);
-  if (decision.ok() || rule.is_free) return session.reply([](Reply& reply) { reply.ok(); });
-  std::string denied = fmt::format("This user has no permissions to run the '{}' command", rule.name);
-  if (decision.verdict == acl::Verdict::kDeniedKey) {
-    denied = fmt::format("This user has no permissions to access the '{}' key", use.keys[decision.place]);
-  } else if (decision.verdict == acl::Verdict::kDeniedChannel) {
-    denied = fmt::format("This user has no permissions to access the '{}' channel", use.channels[decision.place]);
-  }
-  session.reply([&](Reply& reply) { reply.bulk(denied); });
+  const Result<std::string> denial =
+      dry_run(command_table(), *session.context().access->table(), arguments[0], arguments.subspan(1));
+  if (!denial.ok()) return session.reply_error("ERR " + denial.status().message());
+  session.reply([&](Reply& reply) { denial->empty() ? reply.ok() : reply.bulk(*denial); });
 }
 
 void acl_genpass(Session& session, Arguments arguments) {

@@ -396,6 +396,23 @@ void config_set(Session& session, Arguments pairs) {
   policy ? set_eviction_policy(session, *policy, std::move(finish)) : finish({});
 }
 
+void store_settings(const SessionPtr& session, uint64_t slot, std::vector<api::SetSetting> left, const Status& status) {
+  if (left.empty() || !status.ok()) {
+    session->resume_requests();
+    return session->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
+  }
+  api::ClusterChange change{.request = std::move(left.back()), .expected = {}};
+  left.pop_back();
+  session->context().admin.change_cluster(std::move(change), [session, slot, left](const api::ClusterReply& reply) {
+    store_settings(session, slot, left, reply.status);
+  });
+}
+
+void config_rewrite(Session& session, Arguments) {
+  session.pause_requests();
+  store_settings(&session, session.open_slot(), session.context().controls.process.changed_settings(), {});
+}
+
 void config_resetstat(Session& session, Arguments) {
   session.context().controls.errors.clear();
   session.context().controls.stats_origin.set(session.context().door.stats());
@@ -475,6 +492,8 @@ void add_server_commands(Rows& rows) {
                              "Returns the settings of this node that match.");
   add_subcommand<config_resetstat>(rows, "config|resetstat", "", 0, 0, kOfConnection,
                                    "Lets this node's counts of requests in INFO begin anew.");
+  add_subcommand<config_rewrite>(rows, "config|rewrite", "", 0, 0, kOfConnection.with(AtGateway::kRefused),
+                                 "Stores in the cluster what CONFIG SET has changed at this node.");
   add_subcommand<config_set>(rows, "config|set", "(name value) ...", 2, kMany, kOfConnection,
                              "Changes settings of this node, or of the cluster.");
   add_command<cmd_info>(rows, "info", "[section ...]", -1, kNoKeys, kOfConnection.with(InScript::kRuns),

@@ -28,6 +28,8 @@ struct ProcessControl {
   std::function<uint64_t()> memory_bytes_max = {};
   // Runs the libraries that are being loaded.
   env::Executor* script_thread = nullptr;
+  // Returns the changes that would store what CONFIG SET has changed. Any thread.
+  std::function<std::vector<api::SetSetting>()> changed_settings = [] { return std::vector<api::SetSetting>(); };
 };
 
 // CLIENT PAUSE.

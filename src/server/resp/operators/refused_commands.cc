@@ -33,7 +33,6 @@ constexpr std::pair<std::string_view, std::string_view> kRefusedCommands[] = {
     {"cluster saveconfig", kByController},
     {"cluster set-config-epoch", kByController},
     {"cluster setslot", kByController},
-    {"config rewrite", "a node never writes its configuration file"},
     {"failover", "use fluxctl transfer-leader"},
     {"migrate", kByImport},
     {"module load", kNoModules},

@@ -23,6 +23,9 @@ void ReplyQueue::detach() {
 void ReplyQueue::finish(uint64_t number) {
   ReplySlot& slot = at(number);
   slot.done = true;
+  if (!audits_.empty()) [[unlikely]] {
+    if (const auto line = audits_.extract(number); line && !closed_) line.mapped().end({});
+  }
   context_.stats.usage.answered(slot.command, context_.loop.now() - slot.began);
   queued_bytes_ += slot.bytes.size();
   if (!is_writing_in_pieces_) write_done();
@@ -80,10 +83,20 @@ void ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply
   context_.stats.usage.sent(out.size() - before);
 }
 
-void ReplyQueue::count_error(const ReplySlot& slot, std::string_view error) {
+void ReplyQueue::audit_unsent(uint64_t number, absl::FunctionRef<void(Reply&)> write_reply) {
+  const auto line = audits_.extract(number);
+  if (!line) return;
+  std::string bytes;
+  Reply reply(bytes, at(number).protocol);
+  write_reply(reply);
+  line.mapped().end_with_reply(bytes);
+}
+
+void ReplyQueue::count_error(uint64_t number, std::string_view reply) {
+  if (const auto line = audits_.extract(number)) line.mapped().end_with_reply(reply);
   ++context_.stats.errors;
-  context_.controls.errors.add(error);
-  context_.stats.usage.failed(slot.command);
+  context_.controls.errors.add(reply.substr(1));
+  context_.stats.usage.failed(at(number).command);
 }
 
 void ReplyQueue::report(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) const {

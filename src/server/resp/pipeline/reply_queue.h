@@ -99,17 +99,20 @@ class ReplyQueue {
     if (is_turn_due()) turns_.extract(turns_.begin()).mapped()(first_);
   }
 
+  // The reply of the next slot is the outcome of this line.
+  void audit_next(access::AuditLine line) { audits_[next()] = std::move(line); }
+
   // --- Replies
   template <typename Write>
   void write(uint64_t number, Write&& write_reply) {
-    if (closed_) return;
+    if (closed_) return audit_unsent(number, write_reply);
     ReplySlot& place = at(number);
     place.bytes.clear();
     std::string& out = number == first_ ? stream_->outbox() : place.bytes;
     const size_t before = out.size();
     Reply reply(out, place.protocol);
     write_reply(reply);
-    if (out.size() > before && out[before] == '-') count_error(place, std::string_view(out).substr(before + 1));
+    if (out.size() > before && out[before] == '-') count_error(number, std::string_view(out).substr(before));
     if (place.is_muted) out.resize(before);
     context_.stats.usage.sent(out.size() - before);
   }
@@ -156,7 +159,8 @@ class ReplyQueue {
   size_t unsent_bytes_max() const { return is_budget_exceeded() ? kUnsentBytesMin : kUnsentBytesMax; }
   // Returns whether the first reply is complete.
   bool write_piece();
-  void count_error(const ReplySlot& slot, std::string_view error);
+  void count_error(uint64_t number, std::string_view reply);
+  void audit_unsent(uint64_t number, absl::FunctionRef<void(Reply&)> write_reply);
   void report(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) const;
 
   SessionContext& context_;
@@ -168,6 +172,7 @@ class ReplyQueue {
   std::map<uint64_t, std::string> pushes_;                         // by the slot whose reply they follow
   std::map<uint64_t, std::unique_ptr<PiecewiseReply>> in_pieces_;  // by slot
   std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;   // by slot
+  std::map<uint64_t, access::AuditLine> audits_;                   // by slot
   env::TimerId flush_timer_;
   bool is_writing_in_pieces_ = false;
   size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "base/lifetime.h"
+#include "server/audited_requests.h"
 #include "server/index_calls.h"
 #include "server/resp/nodes/one_server.h"
 #include "server/resp/operators/eviction_setting.h"
@@ -112,6 +113,7 @@ class DoorRelayHost final : public RelayHost {
       if (found == subscribers_.end()) return done(Status(ErrorCode::kNotFound, "there is no such subscriber"));
       return found->second->listen(std::move(done));
     }
+    if (words.size() == 1 && words[0] == kRelayedRates) return serve_rates(user, std::move(done));
     if (words.size() == 2 && words[0] == kRelayedIndexCall) return serve_index(user, words[1], std::move(done));
     if (words.size() <= 2 && context_.lock()->one_server != nullptr) {
       if (words[0] == kRelayedRoster) return serve_roster(user, request, std::move(done));
@@ -129,8 +131,12 @@ class DoorRelayHost final : public RelayHost {
     for (const SubscriptionKind kind : kSubscriptionKinds) {
       if (command->name == subscribe_command(kind)) return subscribe(user, request, kind, std::move(done));
     }
+    if (command->is_audited())
+      done = with_audit(audit_command(user, *command, words.first(std::min<size_t>(words.size(), 4)), words.back()),
+                        std::move(done));
     const std::string_view name = command->top().name;
-    if (name == "select" && is_numbered_database(words[1])) return create(words[1], std::move(done));
+    if (name == "select" && is_numbered_database(words[1]))
+      return create(words[1], with_audit(user.audit("keyspace/create", std::string(words[1])), std::move(done)));
     if (name == "info" && words.size() == 2) return done(eviction_policy_name(context_.lock()->admin, words[1]));
     if (name == "config" && words.size() > 3 && words[2] == kEvictionSetting)
       return configure_eviction(words.subspan(1), std::move(done));
@@ -155,6 +161,17 @@ class DoorRelayHost final : public RelayHost {
     return lifetime_.guard([done = std::move(done)](const Status& status) mutable {
       done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
     });
+  }
+
+  void serve_rates(access::Principal& user, RelayDone done) {
+    if (user.account() == nullptr) return done(Status(ErrorCode::kUnauthenticated, "log in first"));
+    const api::AdminService& admin = context_.lock()->admin;
+    std::map<KeyspaceId, uint64_t> rates;
+    for (const api::QuotaUse& use : admin.quotas()) {
+      const std::optional<api::KeyspaceRef> keyspace = admin.keyspace(use.keyspace);
+      if (keyspace && use.limit.rate != 0) rates[keyspace->id] = use.limit.rate;
+    }
+    done(std::string_view(write_fields(rates)));
   }
 
   void show_counts(const Command& command, Arguments words, RelayDone done) {
@@ -193,6 +210,7 @@ class DoorRelayHost final : public RelayHost {
     Status allowed = check(call->action == kDescribe ? "list" : call->action == kClose ? "kill" : "unblock");
     if (!allowed.ok() && call->action == kDescribe) allowed = check("kill");
     if (!allowed.ok()) return done(std::move(allowed));
+    if (call->action == kClose) done = with_audit(user.audit("CLIENT KILL"), std::move(done));
     const std::shared_ptr<SessionContext> context = context_.lock();
     context->one_server->call_all_clients(context->loop, *std::move(call),
                                           lifetime_.guard([done = std::move(done)](const ClientReport& report) mutable {

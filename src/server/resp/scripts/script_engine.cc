@@ -4,6 +4,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <set>
 
 #include "api/limits.h"
 #include "api/read_codec.h"
@@ -12,6 +13,7 @@
 #include "base/text.h"
 #include "lua/interpreter.h"
 #include "lua/script_calls.h"
+#include "server/audited_requests.h"
 #include "server/resp/scripts/running_script.h"
 #include "server/resp/scripts/script_cache.h"
 
@@ -68,6 +70,19 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   std::vector<Message> take_messages() { return std::move(messages_); }
   const UndeclaredReads& undeclared_reads() const { return reads_; }
 
+  // The leader knows neither the client nor whether this run will be committed.
+  void audit(access::AuditLog* log) const {
+    const auto by = [this] { return access::Client{user_.name(), fmt::format("script {}", request_.sha), {}, "lua"}; };
+    for (const std::string_view name : denied_)
+      access::AuditLine(log, store_.wall_now(), by(), access::action_of(name), {}, access::Repeats::kCountedRefusals)
+          .end_as("denied");
+    for (const auto& [call, details] : audited_) {
+      const auto repeats = call.first == "flushdb" ? access::Repeats::kRecorded : access::Repeats::kCounted;
+      access::AuditLine(log, store_.wall_now(), by(), access::action_of(call.first), details, repeats)
+          .end_as("unknown: it holds if the script is committed");
+    }
+  }
+
   void call(lua::Words words, int protocol, std::string& out) override {
     Reply reply(out, protocol);
     reply_ = &reply;
@@ -86,12 +101,15 @@ class ScriptCalls final : public lua::Host, private RunningScript {
       return reply.error("ERR Wrong number of args calling Redis command from script");
     }
     if (const acl::Verdict verdict = judge(*called, words); verdict != acl::Verdict::kAllowed) {
+      denied_.insert(called->name);
       return reply.error(fmt::format("ERR The user executing the script {}", denial_in_script(verdict)));
     }
     if (is_read_only_ && (called->publishes() || (!called->needs_connection() && called->effect == Effect::kWrite))) {
       return reply.error("ERR Write commands are not allowed from read-only scripts.");
     }
     if (called->in_script == InScript::kUnsupported) return refuse_unsupported(*called);
+    if (called->is_audited() && called->in_script == InScript::kRuns) [[unlikely]]
+      audited_.try_emplace({called->name, keyspace_name_}, audit_details(*called, words, keyspace_name_));
     if (request_.reports_reads && is_read(called->effect) && !called->names_channels())
       note_reads(use_of(*called, words));
     called->in_script == InScript::kRuns ? plan(*called, words) : reply.error(kNotFromScript);
@@ -199,6 +217,8 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   uint64_t draws_ = 0;
   UndeclaredReads reads_;
   size_t read_count_ = 0;
+  std::map<std::pair<std::string_view, std::string>, std::string> audited_;  // details, by command and keyspace
+  std::set<std::string_view> denied_;
 };
 
 Result<lua::Shebang> flags_of(const AskedScript& script) {
@@ -273,6 +293,7 @@ class LuaEngine final : public api::ScriptEngine {
                           "nothing was written",
                           lua::kMemoryBytesMax, lua::kReplyBytesMax)};
     }
+    if (access_ != nullptr) calls.audit(access_->audit_log());
     result.value = write_fields(ScriptReply{.resp = reply, .messages = calls.take_messages()});
     if (request->reports_reads) append_fields(result.value, calls.undeclared_reads());
     return {};

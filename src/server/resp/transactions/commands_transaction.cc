@@ -11,6 +11,7 @@
 #include "api/request_codec.h"
 #include "commands/program.h"
 #include "lua/interpreter.h"
+#include "server/audited_requests.h"
 #include "server/resp/keys/commands_swap.h"
 #include "server/resp/scripts/script_engine.h"
 #include "server/resp/session.h"
@@ -74,6 +75,7 @@ class Execution final : private commands::ProgramCall {
     Session& connection = *self.session_;
     std::vector<api::Command> commands;
     if (const Status status = self.make_program(commands); !status.ok()) {
+      for (auto& [step, line] : self.audits_) line.end(status);
       return connection.reply_error("EXECABORT Transaction discarded because of: " + status.message());
     }
     if (self.pauses_) connection.pause_requests();
@@ -165,6 +167,8 @@ class Execution final : private commands::ProgramCall {
     Step& step = steps_.emplace_back();
     if (&queued == last_write_) last_write_ = nullptr;
     if (!is_still_allowed(planned, arguments)) return;
+    if (planned.is_audited() && (!planned.needs_connection() || planned.flushes)) [[unlikely]]
+      audits_.emplace_back(steps_.size() - 1, audit_command(session_->principal(), planned, arguments, selected_name_));
     if (!planned.needs_connection()) return plan(planned, arguments);
     if (planned.runs_script()) return plan_script(planned, arguments, queued.script.get());
     if (planned.name == "swapdb") return plan_swap(arguments);
@@ -251,6 +255,9 @@ class Execution final : private commands::ProgramCall {
   Result<api::KeyspaceRef> find_keyspace(std::string_view name) override { return session_->find_keyspace(name); }
 
   void finish(uint64_t slot, api::WriteReply done) {
+    for (auto& [step, line] : audits_) {
+      if (!done.status.ok()) line.end(done.status);
+    }
     // A script cannot return as many keys as KEYS can. Nothing has happened so far.
     if (done.status.code() == ErrorCode::kTooLarge && listings_ == Listings::kInProgram) {
       run(std::make_unique<Execution>(*session_, std::move(transaction_), Listings::kAfterCommit));
@@ -268,9 +275,11 @@ class Execution final : private commands::ProgramCall {
       reply.error(done.status);
     } else if (!std::all_of(results.begin(), results.begin() + guards_, holds)) {
       reply.null_array();
+      for (auto& [step, line] : audits_) line.end_as("failed: a watched key has changed");
     } else {
       reply.array(steps_.size());
       write_elements(results.subspan(guards_), first);
+      for (auto& [step, line] : audits_) line.end_with_reply(steps_[step].reply);
       if (pauses_) session_->replies().join_from(slot);
     }
     if (pauses_) session_->resume_requests();
@@ -314,6 +323,7 @@ class Execution final : private commands::ProgramCall {
   std::string encoded_;      // a request for each step that has commands
   bool pauses_ = false;      // later requests of the connection wait for this one
   Status failure_;
+  std::vector<std::pair<size_t, access::AuditLine>> audits_;  // of steps of the program
 };
 
 // One WATCH.
