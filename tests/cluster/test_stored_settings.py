@@ -1,0 +1,116 @@
+"""Goal: the cluster keeps settings across restarts, says where each value comes from, and stores none that a node refuses."""
+import resource
+
+from cluster import Cluster, wait_for
+from test_admin import change_over_grpc, get
+from test_programs import connect
+from upgrade.fixtures import open_fixture
+
+
+def wait_values(cluster, name, *expected):
+    """`expected` has "VALUE SOURCE" for each node."""
+    def values():
+        rows = [row for row in get(cluster.nodes[0], "/cluster/settings")["settings"] if row["name"] == name]
+        return tuple(f"{row['value']} {row['source']}" for node in cluster.nodes for row in rows if node.name in row["nodes"])
+    try:
+        wait_for(f"{name}: {expected}", lambda: values() == expected)
+    except AssertionError as error:
+        raise AssertionError(values()) from error
+
+
+def restart(cluster):
+    for node in cluster.nodes:
+        node.terminate()
+    for node in cluster.nodes:
+        node.start()
+    cluster.wait_ready()
+
+
+def test_a_flag_wins_over_the_node_the_cluster_and_the_file():
+    cluster = Cluster(3)
+    (cluster.dir / "n2.yaml").write_text("slowlog-max-len: 2\n")
+    cluster.nodes[1].extra = ["--config", str(cluster.dir / "n2.yaml")]
+    cluster.nodes[2].extra = ["--slowlog-max-len", "3"]
+    with cluster:
+        name = "slowlog-max-len"
+        assert "the flag wins" in cluster.ctl("setting", "set", name, "10")
+        cluster.ctl("setting", "set", name, "11", "--node", "n1")
+        assert "after a restart" in cluster.ctl("setting", "set", "request-timeout", "7s")
+        wait_for("the files", lambda: all((node.data / "settings").exists() and b"7s" in (node.data / "settings").read_bytes()
+                                          for node in cluster.nodes))
+        for _ in range(2):
+            wait_values(cluster, name, "11 node", "10 cluster", "3 flag")
+            assert [connect(node).config_get(name)[name] for node in cluster.nodes] == ["11", "10", "3"]
+            restart(cluster)
+        wait_values(cluster, "request-timeout", *["7s cluster"] * 3)
+        assert "differs" in cluster.ctl("setting", "list", name)
+        change_over_grpc(cluster.nodes[1], setting_reset={"name": name})
+        wait_values(cluster, name, "11 node", "2 file", "3 flag")
+
+
+def test_config_rewrite_keeps_what_config_set_has_changed():
+    with Cluster(3) as cluster:
+        client = connect(cluster.nodes[1])
+        changes = {"maxmemory": "900000000", "loglevel": "warning", "notify-keyspace-events": "AKE",
+                   "slowlog-log-slower-than": "1234", "maxclients": "77"}
+        for name, value in changes.items():
+            client.config_set(name, value)
+        assert "CONFIG SET" in cluster.ctl("setting", "list", "max-memory")
+        assert client.config_rewrite()
+        client.config_set("slowlog-max-len", "5")
+        restart(cluster)
+        wait_for("the values", lambda: changes.items() <= connect(cluster.nodes[1]).config_get("*").items())
+        assert connect(cluster.nodes[1]).config_get("slowlog-max-len") != {"slowlog-max-len": "5"}
+        assert connect(cluster.nodes[0]).config_get("maxclients") != {"maxclients": "77"}
+
+
+def test_a_value_that_a_node_cannot_take_harms_none():
+    cluster = Cluster(3)
+    picky = cluster.nodes[2]
+    picky.extra = ["--heartbeat-interval", "90ms"]
+    with cluster:
+        for name, value, why in [("max-memroy", "1GiB", "did you mean 'max-memory'"), ("max-memory", "much", "max-memory"),
+                                 ("max-memory", "4", "give a unit"), ("data-dir", "/", "belongs to a machine"),
+                                 ("sentinel-name", "a\nb", "printable"), ("a\x1bb", "1", "a\\x1"),
+                                 ("election-timeout", "160ms", "n3")]:
+            assert why in (error := cluster.ctl("setting", "set", name, value, ok=False)), error
+        assert not any(row["source"] == "cluster" for row in get(picky, "/cluster/settings")["settings"])
+        picky.terminate()
+        assert "n3" in cluster.ctl("setting", "list", ok=False)
+        cluster.ctl("setting", "set", "election-timeout", "160ms")
+        for damage in (None, None, b"damaged"):
+            if damage:
+                (picky.data / "settings").write_bytes(damage)
+            picky.start()
+            cluster.wait_ready()
+            wait_for("the finding", lambda: "stored_setting" in str(get(picky, "/cluster/findings")["findings"]))
+            picky.terminate()
+
+
+def test_a_reset_brings_back_as_many_clients_as_fit():
+    cluster = Cluster(1)
+    cluster.nodes[0].before_exec = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (4000, 4000))
+    with cluster:
+        client = connect(cluster.nodes[0])
+        before = client.config_get("maxclients")
+        cluster.ctl("setting", "set", "max-clients", "1")
+        wait_for("the limit", lambda: client.config_get("maxclients") == {"maxclients": "1"})
+        cluster.ctl("setting", "reset", "max-clients")
+        wait_for("the old limit", lambda: client.config_get("maxclients") == before)
+
+
+def test_no_stored_setting_changes_the_length_of_leases():
+    with Cluster(1, flags=["--read-consistency", "lease"]) as cluster:
+        assert "leases need" in cluster.ctl("setting", "set", "election-timeout", "5s", ok=False)
+
+
+def test_settings_and_quotas_need_cluster_version_3():
+    cluster, _ = open_fixture("37846e7/memory-log")
+    changes = [("setting", "set", "move-rate", "1MiB"), ("quota", "set", "default", "--rate", "100000")]
+    with cluster:
+        cluster.start()
+        for change in changes:
+            assert "needs cluster version 3" in cluster.ctl(*change, ok=False)
+        cluster.finalize()
+        for change in changes:
+            cluster.ctl(*change)
