@@ -48,6 +48,18 @@ export function parseDuration(text: string): number | null {
   return rest === "" && millis >= 1 && millis < Number.MAX_SAFE_INTEGER ? Math.round(millis) : null;
 }
 
+/** Reads "1000", "1,000", "64MiB" or "1.5 GB". A blank is 0. Throws if it is no amount. */
+export function parseAmount(text: string): number {
+  const found = /^(\d{1,3}(?:,\d{3})+|\d+(?:\.\d+)?)\s*(?:([kmgt])(i?))?b?$/i.exec(text.trim() || "0");
+  const [, digits = "", unit = " ", binary] = found ?? [];
+  const amount = Math.ceil(
+    Number(digits.replaceAll(",", "")) * (binary ? 1024 : 1000) ** " kmgt".indexOf(unit.toLowerCase()),
+  );
+  if (found === null || !Number.isSafeInteger(amount))
+    throw new Error(`"${text}" is no amount; write it as 5000 or 64MiB`);
+  return amount;
+}
+
 /** In the browser's time zone, with the date unless it is today. */
 export function clock(time: number | string): string {
   const date = new Date(time);

@@ -9,6 +9,7 @@ import type { Diagnosis } from "./answers";
 import { LOGIN_NEEDED, forgetLogin, get, hasLogin, hasStatus } from "./api";
 import { type Bytes, type WithBytes, bytesOf } from "./bytes";
 import { clock } from "./format";
+import { CommandLine } from "./keys/command_line";
 import { Search } from "./keys/indexes";
 import { Keys } from "./keys/keys";
 import { Tail } from "./keys/tail";
@@ -17,13 +18,28 @@ import { Icon, Shown } from "./parts/basics";
 import { Await, Empty } from "./parts/states";
 import { type Route, address, useRoute } from "./route";
 import { followTheme, toggleTheme } from "./theme";
+import { Access } from "./views/access";
 import { Findings } from "./views/findings";
 import { Login } from "./views/login";
 import { Operations } from "./views/operations";
 import { Overview, TONE_OF_STATE } from "./views/overview";
+import { Settings } from "./views/settings";
 import { Shards } from "./views/shards";
+import { Usage } from "./views/usage";
 
-const VIEWS = ["Overview", "Findings", "Shards", "Keys", "Search", "Changes", "Operations"];
+const VIEWS = [
+  "Overview",
+  "Findings",
+  "Shards",
+  "Keys",
+  "Search",
+  "Changes",
+  "Command",
+  "Usage",
+  "Operations",
+  "Settings",
+  "Access",
+];
 
 // With a second for a silent node, the loss of a node shows within three seconds.
 const DIAGNOSIS_EVERY_MS = 1500;
@@ -37,6 +53,9 @@ function View({ route, diagnosis }: { route: Route; diagnosis: Loaded<Diagnosis>
   if (view === "keys") return <Keys query={query} keyspaces={keyspaces} />;
   if (view === "search") return <Search query={query} keyspaces={keyspaces} />;
   if (view === "changes") return <Tail query={query} keyspaces={keyspaces} />;
+  if (view === "command") return <CommandLine query={query} keyspaces={keyspaces} />;
+  if (view === "usage") return <Usage query={query} keyspaces={keyspaces} />;
+  if (view === "access") return <Access />;
   const isOutdated = diagnosis.value !== undefined && hasStatus(diagnosis.error, 0);
   return (
     <Await data={isOutdated ? { ...diagnosis, error: undefined } : diagnosis}>
@@ -53,6 +72,7 @@ function View({ route, diagnosis }: { route: Route; diagnosis: Loaded<Diagnosis>
         }
         if (view === "shards") return <Shards query={query} diagnosis={value} refresh={diagnosis.reload} />;
         if (view === "operations") return <Operations diagnosis={value} />;
+        if (view === "settings") return <Settings diagnosis={value} />;
         if (view === "overview") return <Overview query={query} diagnosis={value} />;
         return <Empty title="There is no such page" />;
       }}

@@ -227,11 +227,24 @@ async function showsOperations(page) {
   redis("set", "<i>slow", "1");
   await open(page, "operations");
   await sees(page.getByRole("region", { name: "Slow requests" }), "<i>slow");
+  await sees(page, "n1 can stop now");
+  await open(page, "access");
   await sees(page.getByRole("region", { name: "Users" }), "~shop:*");
   await open(page, "findings");
   await sees(page, "The cluster has no backup");
   await page.setViewportSize({ width: 380, height: 700 });
-  for (const view of ["findings", "shards", "keys?key=hash", "changes", "operations", "overview"]) {
+  for (const view of [
+    "findings",
+    "shards",
+    "keys?key=hash",
+    "changes",
+    "command",
+    "usage",
+    "settings",
+    "access",
+    "operations",
+    "overview",
+  ]) {
     await open(page, view);
     await page.locator(".loading").first().waitFor({ state: "detached" });
     assert(await page.evaluate(() => document.documentElement.scrollWidth <= 380), `${view} is too wide`);

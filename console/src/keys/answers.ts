@@ -2,7 +2,7 @@
 import type { WithBytes } from "../bytes";
 
 export interface KeyPage {
-  items: (WithBytes<"key" | "value"> & { type?: string })[];
+  items: (WithBytes<"key" | "value"> & { type?: string; bytes?: number })[];
   cursor: string | null;
   progress_percent?: number;
 }

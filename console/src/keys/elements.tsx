@@ -1,17 +1,18 @@
 // The elements of a list, a set, a sorted set or a stream, a page at a time.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { request } from "../api";
-import { type Bytes, fromText } from "../bytes";
+import type { Bytes } from "../bytes";
 import { useLoaded } from "../loading";
 import { Shown, Table } from "../parts/basics";
+import { Dialog, useDialog } from "../parts/dialog";
+import { Form } from "../parts/form";
 import { Await, Empty } from "../parts/states";
-import type { Place } from "./store";
+import { type Text, type Word, bytesIn, run as runCommand, send } from "./command";
+import { ConsumerGroups } from "./consumers";
+import { EDITS, type Edit } from "./edits";
+import { BLOCK_BYTES, type Place, ifUnchanged } from "./store";
 
 const ELEMENTS_IN_PAGE = 50;
-
-type Text = string | { bytes_base64: string };
-const bytesIn = (text: Text): Bytes => (typeof text === "string" ? fromText(text) : atob(text.bytes_base64));
 
 interface Page {
   rows: Bytes[][];
@@ -65,19 +66,58 @@ const KINDS: Record<string, Kind | undefined> = {
   },
 };
 
-function runnerOf(place: Place, signal: AbortSignal): Run {
-  return async <Answer,>(name: string, ...words: (string | number)[]) => {
-    const body = JSON.stringify([name, { bytes_base64: btoa(place.key) }, ...words]);
-    const response = await request("POST", "/command", { query: { keyspace: place.keyspace }, body, signal });
-    return ((await response.json()) as { answer: Answer }).answer;
-  };
+interface Props {
+  place: Place;
+  tag: string;
+  type: string;
+  changed: () => void;
 }
 
-function Pages({ place, tag, kind }: { place: Place; tag: string; kind: Kind }): VNode {
+function Pages({ place, tag, type, changed, kind }: Props & { kind: Kind }): VNode {
+  const [dialog, open] = useDialog();
   const [starts, setStarts] = useState<string[]>([]);
   const from = starts.at(-1);
-  const page = useLoaded((signal) => kind.load(runnerOf(place, signal), from), [place, tag, from]);
+  const page = useLoaded(
+    (signal) =>
+      kind.load((name, ...words) => runCommand(place.keyspace, [name, place.key, ...words], { signal }), from),
+    [place, tag, from],
+  );
   const next = page.value?.next;
+  const edits = EDITS[type];
+  const write = (words: Word[]): Promise<void> =>
+    ifUnchanged(tag, (guard) => send(place.keyspace, words, guard)).then(changed);
+  const edit = (title: string, { inputs, words }: Edit): void =>
+    open((close) => (
+      <Form title={title} inputs={inputs} run={(...texts) => write(words(...texts))} close={close}>
+        {inputs[0]?.type === "lines" && <p class="aside">\xHH is a byte, and \\ a backslash.</p>}
+      </Form>
+    ));
+  const actions = ({ change, remove }: NonNullable<typeof edits>, cells: Bytes[]): VNode => {
+    const element = cells.at(-1) ?? "";
+    const confirm = (close: () => void): VNode => (
+      <Dialog
+        title="Delete the element"
+        verb="Delete"
+        isDangerous
+        run={async () => write(await remove(place, cells))}
+        close={close}
+      >
+        <Shown bytes={element} />
+      </Dialog>
+    );
+    return (
+      <td class="number">
+        {change !== undefined && element.length <= BLOCK_BYTES && (
+          <button class="quiet" onClick={() => edit("Edit the element", change(place.key, cells))}>
+            Edit…
+          </button>
+        )}
+        <button class="quiet" onClick={() => open(confirm)}>
+          Delete…
+        </button>
+      </td>
+    );
+  };
   const row = (cells: Bytes[]): VNode => (
     <tr>
       {cells.map((cell, at) => (
@@ -85,13 +125,16 @@ function Pages({ place, tag, kind }: { place: Place; tag: string; kind: Kind }):
           <Shown bytes={cell} />
         </td>
       ))}
+      {edits !== undefined && actions(edits, cells)}
     </tr>
   );
   return (
     <>
+      {type === "stream" && <ConsumerGroups place={place} />}
       <div class="spread bar">
         <span />
         <span class="pager">
+          {edits !== undefined && <button onClick={() => edit("Add an element", edits.add(place.key))}>Add…</button>}
           <button
             class="quiet"
             aria-label="Previous page"
@@ -116,16 +159,18 @@ function Pages({ place, tag, kind }: { place: Place; tag: string; kind: Kind }):
           rows.length === 0 ? (
             <Empty title="This page has no elements" />
           ) : (
-            <Table heads={kind.heads}>{rows.map(row)}</Table>
+            <Table heads={edits === undefined ? kind.heads : [...kind.heads, ""]}>{rows.map(row)}</Table>
           )
         }
       </Await>
+      {dialog}
     </>
   );
 }
 
-export function Elements({ place, tag, type }: { place: Place; tag: string; type: string }): VNode {
+export function Elements(props: Props): VNode {
+  const { place, type } = props;
   const kind = KINDS[type];
   if (kind === undefined) return <Empty title={`This console cannot show a ${type}`} />;
-  return <Pages key={`${type} ${place.keyspace} ${place.key}`} place={place} tag={tag} kind={kind} />;
+  return <Pages key={`${type} ${place.keyspace} ${place.key}`} {...props} kind={kind} />;
 }

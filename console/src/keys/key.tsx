@@ -92,7 +92,8 @@ export function Key({ place, query }: { place: Place; query: Route["query"] }): 
     const collection = tag !== undefined && string === undefined ? (otherType ?? "hash") : undefined;
     if (tab === "History") return <History place={place} tag={tag} collection={collection} changed={data.reload} />;
     if (string !== undefined) return <Value string={string} offset={offset} as={query.as} />;
-    if (tag !== undefined && otherType !== undefined) return <Elements place={place} tag={tag} type={otherType} />;
+    if (tag !== undefined && otherType !== undefined)
+      return <Elements place={place} tag={tag} type={otherType} changed={data.reload} />;
     if (tag !== undefined) return <Fields place={place} tag={tag} changed={data.reload} />;
     return (
       <Empty title="There is no such key">

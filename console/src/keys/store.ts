@@ -71,16 +71,21 @@ export async function find(place: Place, start: number, signal: AbortSignal): Pr
 }
 
 /** Fails unless the key still has the tag. */
-export async function change(
+export function change(
   method: string,
   path: string,
   place: Place,
   tag: string | undefined,
   options: Options = {},
 ): Promise<void> {
+  return ifUnchanged(tag, (guard) => ask(method, path, place, { ...options, ...guard }));
+}
+
+/** Gives `write` the options that make its request depend on the tag. */
+export async function ifUnchanged(tag: string | undefined, write: (guard: Options) => Promise<unknown>): Promise<void> {
   const headers: Record<string, string> = tag === undefined ? { "If-None-Match": "*" } : { "If-Match": tag };
   try {
-    await ask(method, path, place, { ...options, headers, timeoutMs: 120_000 });
+    await write({ headers, timeoutMs: 120_000 });
   } catch (error) {
     if (!hasStatus(error, 412)) throw error;
     const why = tag === undefined ? "the key exists already" : "somebody has changed the key since it was loaded";

@@ -59,3 +59,8 @@ export function Await<Value>({ data, children }: { data: Loaded<Value>; children
     </>
   );
 }
+
+/** Says that a list lacks what these nodes know. */
+export function MissingNodes({ names }: { names: string[] }): VNode {
+  return names.length === 0 ? <></> : <p class="failure warning">These nodes have not answered: {names.join(", ")}.</p>;
+}

@@ -1,16 +1,14 @@
-// Slow requests, change streams, standbys, backups and users. Each part needs its own right, and fails alone.
+// Slow requests, change streams, standbys, backups and maintenance. Each part needs its own right, and fails alone.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { Backups, Diagnosis, Replication, SlowRequest, SlowRequests } from "../answers";
+import type { Backups, Diagnosis, Replication, SlowRequest, SlowRequests, StopAnswer } from "../answers";
 import { get } from "../api";
-import { type Bytes, type WithBytes, bytesOf, fromText, toText, unescaped } from "../bytes";
-import { clock, count, duration, micros, size } from "../format";
+import { type Bytes, bytesOf, fromText, toText, unescaped } from "../bytes";
+import { clock, commandLine, duration, micros, size } from "../format";
 import type { KeyPage } from "../keys/answers";
 import { useLoaded } from "../loading";
 import { Badge, Card, Command, Pager, Shown, Table } from "../parts/basics";
 import { Await, Empty } from "../parts/states";
-
-type User = WithBytes<"name" | "rules"> & { on: boolean; needs_password: boolean; passwords: number };
 
 const EVERY_MS = 3000;
 const ROWS_IN_PAGE = 10;
@@ -174,7 +172,7 @@ function Standbys({ diagnosis }: { diagnosis: Diagnosis }): VNode {
           nodes.length === 0 ? (
             <Empty title="No standbys">
               <p>A standby follows the voters from another machine or site, and can take over.</p>
-              <Command text="fluxctl node add NAME=HOST:7380 --role standby" />
+              <Command text="fluxkv server --join HOST:7380 --join-as standby" />
             </Empty>
           ) : (
             <Table heads={["Node", "Role", "State", "#Behind", "#Missing"]}>
@@ -236,31 +234,31 @@ function Backups(): VNode {
   );
 }
 
-function Users(): VNode {
-  const answer = useLoaded((signal) => get<{ users: User[] }>("/users", { signal }), []);
-  const [first, setFirst] = useState(0);
-  const pager = <Pager first={first} size={ROWS_IN_PAGE} total={answer.value?.users.length ?? 0} go={setFirst} />;
-  const login = (user: User): VNode => {
-    if (!user.on) return <Badge>off</Badge>;
-    return user.needs_password ? <>{count(user.passwords, "password")}</> : <Badge tone="warning">no password</Badge>;
-  };
+function Maintenance({ diagnosis }: { diagnosis: Diagnosis }): VNode {
+  const names = diagnosis.cluster.nodes.filter((node) => node.state !== "removed").map((node) => node.name);
+  const [node, setNode] = useState(names[0] ?? "");
+  const answer = useLoaded(
+    (signal) => get<StopAnswer>("/cluster/can-stop", { query: { node: fromText(node) }, signal }),
+    [node],
+    EVERY_MS,
+  );
+  const choice = (
+    <select aria-label="Node" value={node} onChange={(event) => setNode(event.currentTarget.value)}>
+      {names.map((name) => (
+        <option>{name}</option>
+      ))}
+    </select>
+  );
   return (
-    <Card title="Users" tools={pager}>
+    <Card title="Maintenance" tools={choice}>
       <Await data={answer}>
-        {({ users }) => (
-          <Table heads={["User", "Login", "Rules"]}>
-            {users.slice(first, first + ROWS_IN_PAGE).map((user) => (
-              <tr>
-                <th class="wraps">
-                  <Shown bytes={bytesOf(user, "name") ?? ""} most={40} />
-                </th>
-                <td>{login(user)}</td>
-                <td class="wraps">
-                  <Shown bytes={bytesOf(user, "rules") ?? ""} most={400} />
-                </td>
-              </tr>
+        {({ can_stop, waits_for, pauses }) => (
+          <Empty title={`${node} ${can_stop ? "can stop now" : "cannot stop without harm"}`}>
+            {[...waits_for, ...pauses].slice(0, ROWS_IN_PAGE).map((reason) => (
+              <p>{reason}</p>
             ))}
-          </Table>
+            <Command text={commandLine("fluxctl", "node", "can-stop", node, "--wait")} />
+          </Empty>
         )}
       </Await>
     </Card>
@@ -275,7 +273,7 @@ export function Operations({ diagnosis }: { diagnosis: Diagnosis }): VNode {
         <Streams diagnosis={diagnosis} />
         <Standbys diagnosis={diagnosis} />
         <Backups />
-        <Users />
+        <Maintenance diagnosis={diagnosis} />
       </div>
     </>
   );
