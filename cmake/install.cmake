@@ -42,6 +42,10 @@ endfunction()
 flux_unit(fluxkv "FluxKV node" network-online.target
   "ExecStart=@bin@/fluxkv server --config /etc/fluxkv/node.yaml"
   "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'"
+  "# A node stays while its groups need it in place of another one that is down."
+  "Environment=STOP_WAIT=60s"
+  "EnvironmentFile=-/etc/fluxkv/stop.env"
+  "ExecStop=-/bin/sh -c 'timeout $STOP_WAIT @bin@/fluxctl node can-stop --wait --allow-pause'"
   "WorkingDirectory=/etc/fluxkv"
   "StateDirectory=fluxkv"
   "StateDirectoryMode=0750"
@@ -71,6 +75,8 @@ install(TARGETS fluxkv fluxctl)
 install(FILES packaging/systemd/fluxkv.sysusers DESTINATION lib/sysusers.d RENAME fluxkv.conf)
 install(DIRECTORY packaging/config proto DESTINATION ${CMAKE_INSTALL_DATADIR}/fluxkv
   PATTERN CMakeLists.txt EXCLUDE PATTERN testing EXCLUDE)
+install(FILES deploy/prometheus/alerts.yml deploy/grafana/dashboards/fluxkv.json
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/fluxkv/monitoring)
 install(DIRECTORY packaging/man/ DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 install(DIRECTORY docs DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(FILES README.md LICENSE DESTINATION ${CMAKE_INSTALL_DOCDIR})

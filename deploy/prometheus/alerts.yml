@@ -102,6 +102,47 @@ groups:
         annotations:
           summary: The newest backup is more than a day old. Run fluxkv backup create.
 
+      - alert: FluxKVNoBackup
+        expr: absent(fluxkv_backup_age_seconds) and on () count(up{job="fluxkv"} == 1)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has no backup. Run fluxkv backup create, or start an agent."
+
+      - alert: FluxKVOldLock
+        expr: fluxkv_txn_oldest_lock_seconds > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A transaction holds keys on {{ $labels.instance }} for long. Run fluxctl doctor."
+
+      - alert: FluxKVDiskLow
+        expr: fluxkv_disk_free_bytes < 2 ^ 30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 1 GiB of free disk. Free some space."
+
+      - alert: FluxKVFailedLogins
+        expr: increase(fluxkv_failed_logins_total[10m]) > 20
+        labels: {severity: warning}
+        annotations:
+          summary: "Many logins fail at {{ $labels.instance }}. Run fluxctl audit."
+
+      - alert: FluxKVAuditFileFails
+        expr: fluxkv_audit_file_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit file. Read its log."
+
+      - alert: FluxKVQuotaReached
+        expr: max by (keyspace) (fluxkv_quota_refusing) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keyspace {{ $labels.keyspace }} refuses growth. Run fluxctl quota list."
+
       - alert: FluxKVReplicasDiffer
         expr: max by (group) (fluxkv_group_diverged) == 1
         for: 10m

@@ -11,8 +11,9 @@ engine: memory
 
 # A cluster of several nodes: the same list on each of them.
 #initial-cluster: n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380
-# Or a further node for a running cluster, after `fluxctl node add`: the peer addresses of some of its nodes.
+# Or a further node for a running cluster: the peer addresses of some of its nodes, and its role.
 #join: 10.0.0.1:7380,10.0.0.2:7380
+#join-as: voter
 
 # Other nodes.
 listen-peer: 127.0.0.1:7380
@@ -37,3 +38,5 @@ listen-wire: 127.0.0.1:7378
 # Writes are refused while the node uses more memory than this.
 #max-memory: 4GiB
 #log-level: info
+# Who has changed or exported what, as JSON. The journal has the same lines.
+#audit-file: /var/lib/fluxkv/audit.json

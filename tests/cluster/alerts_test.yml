@@ -146,6 +146,31 @@ tests:
         exp_samples:
           - {value: 1, labels: '{alertname="FluxKVBackupOld"}'}
 
+  - name: no backup, and what else an operator must look after
+    interval: 1m
+    input_series:
+      - {series: 'up{job="fluxkv", instance="n1"}', values: 1x70}
+      - {series: 'fluxkv_txn_oldest_lock_seconds{instance="bad"}', values: 0+60x70}
+      - {series: 'fluxkv_txn_oldest_lock_seconds{instance="good"}', values: 2x70}
+      - {series: 'fluxkv_disk_free_bytes{instance="bad"}', values: 1000000000x70}
+      - {series: 'fluxkv_disk_free_bytes{instance="good"}', values: 1100000000x70}
+      - {series: 'fluxkv_failed_logins_total{instance="bad"}', values: 0+3x70}
+      - {series: 'fluxkv_failed_logins_total{instance="good"}', values: 0+1x70}
+      - {series: 'fluxkv_audit_file_failing{instance="bad"}', values: 1x70}
+      - {series: 'fluxkv_audit_file_failing{instance="good"}', values: 0x69 1}
+      - {series: 'fluxkv_quota_refusing{instance="n1", keyspace="full"}', values: 1x70}
+      - {series: 'fluxkv_quota_refusing{instance="n1", keyspace="other"}', values: 0x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {value: 1, labels: '{alertname="FluxKVNoBackup"}'}
+          - {value: 1, labels: '{alertname="FluxKVOldLock", instance="bad"}'}
+          - {value: 1, labels: '{alertname="FluxKVDiskLow", instance="bad"}'}
+          - {value: 1, labels: '{alertname="FluxKVFailedLogins", instance="bad"}'}
+          - {value: 1, labels: '{alertname="FluxKVAuditFileFails", instance="bad"}'}
+          - {value: 1, labels: '{alertname="FluxKVQuotaReached"}'}
+
   - name: faults of gateways
     interval: 1m
     input_series:

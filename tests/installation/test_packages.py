@@ -82,7 +82,7 @@ class Service:
         assert self.unit["ExecStart"].startswith("/usr/bin/fluxkv ")
         script = f"exec {unpacked()}{self.unit['ExecStart']}"
         if "EnvironmentFile" in self.unit:
-            script = f". {self.unit['EnvironmentFile']}; {script}"
+            script = f". {self.unit['EnvironmentFile'].lstrip('-')}; {script}"
         if "StateDirectory" in self.unit:
             os.makedirs(localize("/var/lib/" + self.unit["StateDirectory"]))
         self.process = subprocess.Popen(["/bin/sh", "-c", localize(script)],
@@ -126,6 +126,10 @@ def test_the_services_work_together_as_they_are_configured():
             services[-1].expect(b"READY=1")
             if name == "fluxkv":
                 assert redis.Redis(port=ports["6379"]).set("at-once", "1")
+        question = services[0].unit["ExecStop"].lstrip("-").replace("/usr/bin", f"{unpacked()}/usr/bin")
+        assert "n1 can stop" in run("/bin/sh", "-c", f"{services[0].unit['Environment']} {question}",
+                                    env={"FLUXCTL_ENDPOINTS": localize("127.0.0.1:8379")})
+        assert {path.name for path in (unpacked() / "usr/share/fluxkv/monitoring").iterdir()} == {"alerts.yml", "fluxkv.json"}
         for service in services[:2]:
             service.reload()
         wait_for("readiness of the gateway", lambda: http("GET", ports["8080"], "/readyz")[0] == 200)

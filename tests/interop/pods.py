@@ -41,7 +41,8 @@ class Pod(Service):
 
     def environment(self):
         volumes = {"data": self.dir / "data", "password": self.release.dir / "secret",
-                   "repository": self.dir / "data", "backup-secret": self.release.dir / "secret"}
+                   "repository": self.dir / "data", "backup-secret": self.release.dir / "secret",
+                   "tls": self.release.dir / "certs/service", "peer-tls": self.release.dir / "peers"}
         environment = {"PATH": PATH}
         fields = {"metadata.name": self.name, "metadata.labels['topology.kubernetes.io/region']": "",
                   "metadata.labels['topology.kubernetes.io/zone']": f"zone-{self.name[-1]}"}
@@ -57,9 +58,10 @@ class Pod(Service):
 
     def passes(self, probe):
         get = self.container[probe]["httpGet"]
-        url = f"http://{self.address}:{self.release.ports[get['port']]}{get['path']}"
+        url = f"{get['scheme']}://{self.address}:{self.release.ports[get['port']]}{get['path']}"
         return subprocess.run(["curl", "--fail", "--noproxy", "*", "--max-time", "5", "--retry", "1", "--retry-delay",
-                               "1", "--retry-connrefused", url], capture_output=True, timeout=30).returncode == 0
+                               "1", "--retry-connrefused", "--insecure", url],  # a kubelet checks no certificate
+                              capture_output=True, timeout=30).returncode == 0
 
     def wait_ready(self):
         for probe in ("startupProbe", "livenessProbe", "readinessProbe"):

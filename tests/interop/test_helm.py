@@ -1,12 +1,15 @@
 """The Helm chart: checked by Helm and a Kubernetes control plane, and its pods run as processes."""
 import concurrent.futures
 import json
+import re
 import signal
+import subprocess
 
 import redis
 import yaml
 
-from cluster import wait_for
+from cluster import ROOT, wait_for
+from compose import PATH
 from control_plane import control_plane
 from helm import CHART, helm
 from pods import Release
@@ -108,12 +111,12 @@ def test_a_pod_waits_with_its_stop_while_another_is_down():
     with Release() as release, concurrent.futures.ThreadPoolExecutor() as pool:
         release.start(0, 1, 2)
         hook = release.container["lifecycle"]["preStop"]["exec"]["command"]
-        assert "may stop" in release.pods[2].exec(*hook)
+        assert "can stop" in release.pods[2].exec(*hook)
         release.pods[0].end(signal.SIGKILL)
         stopping = pool.submit(release.pods[2].exec, *hook)
         assert not concurrent.futures.wait([stopping], 5).done
         release.start(0)
-        assert "may stop" in stopping.result()
+        assert "can stop" in stopping.result()
 
         release.pods[0].end(signal.SIGTERM)  # all pods are stopped, and one is a little faster
         for pod in release.pods.values():
@@ -133,6 +136,22 @@ def test_the_backup_agent_undoes_a_flushall():
         release.pods[0].redis().flushall()
         agent.exec("fluxkv", "restore", "--until-flush", "--yes")
         check_keys(release)
+
+
+def test_pods_talk_tls_with_the_certificates_of_the_manual():
+    section = (ROOT / "docs/operations/containers.md").read_text().split("### TLS")[1].split("###")[0]
+    commands = "\n".join(re.findall(r"^    (?!kubectl|helm)(.*)", section, re.M))
+    with Release("tls.secret=a", "tls.peerSecret=b", "backup.repository=file:/backup/r", "backup.secret=mine",
+                 "backup.existingClaim=disk") as release:
+        subprocess.run(["sh", "-ec", commands], cwd=release.dir, env={"PATH": PATH}, check=True, timeout=60)
+        release.start(0, 1, 2)
+        assert "FLUXKV_INSECURE" not in release.pods[0].environment()
+        release.pods[0].exec("fluxctl", "put", "city", "Oslo")
+        release.start(3)
+        assert release.pods[3].exec("fluxctl", "get", "city") == "Oslo\n"
+        assert "can stop" in release.pods[2].exec(*release.container["lifecycle"]["preStop"]["exec"]["command"])
+        agent = release.start_agent()
+        wait_for("a first cut", lambda: "following" in (agent.dir / "log").read_text())
 
 
 def test_new_pods_join_and_take_replicas():

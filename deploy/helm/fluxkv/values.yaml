@@ -22,6 +22,11 @@ stopWaitSeconds: 3600
 # A Secret whose key `password` has the password of the user `default`. Empty: the chart creates a random password.
 existingSecret: ""
 
+# Secrets with certificates (docs/operations/containers.md#tls). Empty: those connections are plain.
+tls:
+  secret: ""      # for clients: ca.crt, tls.crt and tls.key
+  peerSecret: ""  # between nodes: ca.crt, and POD.crt and POD.key for each pod
+
 # Settings of `fluxkv server`, without their dashes. The chart itself sets names, addresses and the password.
 settings:
   # With one group, every transaction and script may use any keys. More groups spread the data over more nodes.

@@ -1,5 +1,6 @@
 {{- if .Values.backup.repository }}
 {{- $name := include "fluxkv.name" . }}
+{{- $tls := .Values.tls | default dict }}
 # A StatefulSet, because a repository takes one agent at a time.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -33,6 +34,9 @@ spec:
             - name: FLUXKV_BACKUP_CONNECT
               value: "{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.ports.http }}"
             - {name: FLUXKV_BACKUP_PASSWORD_FILE, value: /passwords/password}
+            {{- if $tls.secret }}
+            - {name: FLUXKV_BACKUP_TLS_CA, value: /tls/ca.crt}
+            {{- end }}
           resources: {{- toYaml .Values.backup.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
@@ -42,7 +46,13 @@ spec:
             - {name: password, mountPath: /passwords, readOnly: true}
             - {name: backup-secret, mountPath: /backup-secret, readOnly: true}
             - {name: repository, mountPath: /backup}
+            {{- if $tls.secret }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
       volumes:
+        {{- with $tls.secret }}
+        - {name: tls, secret: {secretName: {{ . | quote }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
         - name: password
           secret:
             secretName: {{ include "fluxkv.secret" . }}

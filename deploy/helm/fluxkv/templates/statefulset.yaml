@@ -3,6 +3,8 @@
 {{- $domain := include "fluxkv.domain" . }}
 {{- /* `helm upgrade --reuse-values` brings no new defaults. */}}
 {{- $stopWait := ternary .Values.stopWaitSeconds 3600 (hasKey .Values "stopWaitSeconds") | int }}
+{{- $tls := .Values.tls | default dict }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty $tls.secret) }}
 {{- $founders := list }}
 {{- range until (int .Values.founders) }}
 {{- $pod := printf "%s-%d" $name . }}
@@ -74,7 +76,19 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             - {name: FLUXKV_DATA_DIR, value: /data}
             - {name: FLUXKV_PASSWORD_FILE, value: /passwords/password}
-            - {name: FLUXKV_INSECURE, value: "yes"}  # there is a password, but no TLS
+            {{- if not (and $tls.secret $tls.peerSecret) }}
+            - {name: FLUXKV_INSECURE, value: "yes"}  # there is a password, but not all connections have TLS
+            {{- end }}
+            {{- if $tls.secret }}
+            - {name: FLUXKV_TLS_CERT, value: /tls/tls.crt}
+            - {name: FLUXKV_TLS_KEY, value: /tls/tls.key}
+            - {name: FLUXCTL_TLS_CA, value: /tls/ca.crt}
+            {{- end }}
+            {{- if $tls.peerSecret }}
+            - {name: FLUXKV_PEER_TLS_CERT, value: /peer-tls/$(FLUXKV_NAME).crt}
+            - {name: FLUXKV_PEER_TLS_KEY, value: /peer-tls/$(FLUXKV_NAME).key}
+            - {name: FLUXKV_PEER_TLS_CA, value: /peer-tls/ca.crt}
+            {{- end }}
             {{- range $door, $port := .Values.ports }}
             - {name: FLUXKV_LISTEN_{{ upper $door }}, value: "0.0.0.0:{{ $port }}"}
             - {name: FLUXKV_ADVERTISE_{{ upper $door }}, value: "$(FLUXKV_NAME).{{ $domain }}:{{ $port }}"}
@@ -105,16 +119,16 @@ spec:
             {{- end }}
           # A node answers after it has read its data, which may take many minutes.
           startupProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, scheme: {{ $scheme }}, port: http}
             periodSeconds: 2
             failureThreshold: 900
           # A restart does not bring a quorum back, so only readiness depends on the other nodes.
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, scheme: {{ $scheme }}, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, scheme: {{ $scheme }}, port: http}
             periodSeconds: 5
             timeoutSeconds: 5
           {{- if gt $stopWait 0 }}
@@ -136,10 +150,22 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: password, mountPath: /passwords, readOnly: true}
+            {{- if $tls.secret }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+            {{- if $tls.peerSecret }}
+            - {name: peer-tls, mountPath: /peer-tls, readOnly: true}
+            {{- end }}
       volumes:
         - name: password
           secret:
             secretName: {{ include "fluxkv.secret" . }}
+        {{- with $tls.secret }}
+        - {name: tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with $tls.peerSecret }}
+        - {name: peer-tls, secret: {secretName: {{ . | quote }}, defaultMode: 0440}}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
