@@ -279,7 +279,8 @@ Outcome TransactionLoad::outcome_of(const Request& request) {
   }
   if (!request.is_multi) return Outcome::kOk;
   if (last.type == ReplyType::kNull) {
-    if (request.type != Type::kWatchedTransfer) report(request, "a MULTI without WATCH was answered with null");
+    if (may_watch_.erase(request.client) == 0 && request.type != Type::kWatchedTransfer)
+      report(request, "a MULTI without WATCH was answered with null");
     return Outcome::kFailed;
   }
   if (last.items.size() != request.commands - 2 || std::ranges::any_of(last.items, is_error_reply)) {
@@ -297,6 +298,8 @@ std::optional<LoadRequest> TransactionLoad::finish(const Request& request, int64
     return std::nullopt;
   }
   if (request.type == Type::kWatch && request.is_answered()) return second_round(request, outcome);
+  if (request.type == Type::kUnwatch)
+    outcome == Outcome::kFailed ? void(may_watch_.insert(request.client)) : void(may_watch_.erase(request.client));
   // A transfer ends with UNWATCH if its first round has failed.
   const bool ok = outcome == Outcome::kOk && request.type != Type::kUnwatch;
   ++(ok ? counts_.ok : outcome == Outcome::kUnknown ? counts_.unknown : counts_.failed);

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -163,6 +164,7 @@ class TransactionLoad {
   std::vector<ListTransaction> history_;
   std::map<uint64_t, uint64_t> last_in_order_;  // by ordered client: the number of its newest acknowledged transaction
   std::vector<Copy> copies_;                    // by value
+  std::set<uint64_t> may_watch_;                // the clients whose last UNWATCH was refused
   SetUp set_up_ = SetUp::kDue;
   uint64_t token_generation_ = 0;
   size_t token_at_ = 0;  // as last seen
