@@ -35,7 +35,7 @@ spec:
               value: "{{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.ports.http }}"
             - {name: FLUXKV_BACKUP_PASSWORD_FILE, value: /passwords/password}
             {{- if $tls.secret }}
-            - {name: FLUXKV_BACKUP_TLS_CA, value: /tls/ca.crt}
+            - {name: FLUXCTL_TLS_CA, value: /tls/ca.crt}
             {{- end }}
           resources: {{- toYaml .Values.backup.resources | nindent 12 }}
           securityContext:
