@@ -150,6 +150,8 @@ TEST(Codec, golden_commands) {
       "01003201010203017301040500",
       "010033030102",
       "01003407",
+      "010035016b0109000100",
+      "01003602096d6f76652d726174650104314d6942",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

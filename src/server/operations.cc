@@ -22,7 +22,8 @@ using admin::Nothing;
 
 // Calls add(view, node's name, its details) for each node, and then finish(view).
 template <typename View>
-void collect(const OperatorCall& call, const api::SurveyRequest& wanted, OperatorDone done, auto add, auto finish) {
+void collect(const OperatorCall& call, const api::SurveyRequest& wanted, OperatorDone done, const auto& add,
+             const auto& finish) {
   call.services.admin->survey(wanted,
                               [=, done = std::move(done)](const Status& status, const api::Survey* survey) mutable {
                                 if (survey == nullptr) return done(status);

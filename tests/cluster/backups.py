@@ -86,7 +86,8 @@ def metrics_after_backup_and_scrub(cluster):
 
     def metrics():
         return http("GET", cluster.nodes[0].http, "/metrics")[1]
-    wait_for("the metrics", lambda: all(f"fluxkv_{each}" in metrics() for each in ("backup_age", "group_scrub_age", "quota")))
+    wait_for("the metrics",
+             lambda: all(f"fluxkv_{each}" in metrics() for each in ("backup_age", "group_scrub_age", "quota")))
     return metrics()
 
 

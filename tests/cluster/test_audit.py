@@ -92,7 +92,8 @@ def test_acts_leave_lines_through_every_door_and_without_secrets():
         client.execute_command("ACL", "SETUSER", "boss", "on", ">the-password", "#" + "ab" * 32, "~*", "+@all")
         stream.find("ACL SETUSER", details="+@all", outcome="ok")
         assert "no error" not in error_of(client.execute_command, "ACL", "SETUSER", "boss", "the-password")
-        for words in ("requirepass the-password", "requirepass a the-password b", "maxmemory requirepass the-password b"):
+        for words in ("requirepass the-password", "requirepass a the-password b",
+                      "maxmemory requirepass the-password b"):
             assert "no error" not in error_of(client.execute_command, "CONFIG", "SET", *words.split())
         assert "no error" not in error_of(client.execute_command, "AUTH", "boss", "not-the-password")
         assert cluster.metric_sum("fluxkv_failed_logins_total") == 1
@@ -124,7 +125,8 @@ def test_acts_leave_lines_through_every_door_and_without_secrets():
             for words in ("WATCH w", "SET w x", "MULTI", "FLUSHDB", "EXEC"):
                 watcher.execute_command(*words.split())
             stream.find("FLUSHDB", door="wire", outcome="failed")
-        wait_for("the node's line", lambda: any(line["door"] == "wire" and line["user"] == "boss" for line in stream.lines()))
+        wait_for("the node's line",
+                 lambda: any(line["door"] == "wire" and line["user"] == "boss" for line in stream.lines()))
         cluster.ctl("user", "create", "clerk", "on", "nopass", "+eval")
         assert "no error" not in error_of(connect(node, username="clerk", password="x").eval, "redis.call('dbsize')", 0)
         stream.find("DBSIZE", user="clerk", outcome="denied")

@@ -59,7 +59,8 @@ def test_a_day_with_the_console():
 
 def test_the_console_runs_commands_and_changes_users_settings_and_quotas():
     with Cluster(3, flags=["--groups", "2", "--election-timeout", "1500ms"]) as cluster:
-        redis.Redis(port=cluster.nodes[0].resp).mset({"<b>large": "v" * 90_000, **{f"k:{n}": "v" * n for n in range(3000)}})
+        redis.Redis(port=cluster.nodes[0].resp).mset({"<b>large": "v" * 90_000,
+                                                      **{f"k:{n}": "v" * n for n in range(3000)}})
         run_script("operate.js", cluster.nodes)
 
 

@@ -219,7 +219,8 @@ def test_the_examples_and_the_description_are_true():
             for method, operation in operations.items():
                 # What it describes exists. /watch never ends.
                 if method == "get" and "{" not in path and path != "/watch":
-                    answer = ask(node, "GET", path + ("?seconds=1" if path == "/debug/profile" else ""))
+                    query = {"/debug/profile": "?seconds=1", "/cluster/can-stop": "?node=n1"}.get(path, "")
+                    answer = ask(node, "GET", path + query)
                     status, success = next(iter(operation["responses"].items()))
                     wanted = next(iter(success.get("content", [""])))
                     assert answer[0] == int(status) and answer[1]["Content-Type"].startswith(wanted), path

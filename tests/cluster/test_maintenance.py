@@ -43,7 +43,8 @@ def test_a_rolling_restart_by_can_stop_fails_no_request():
             return expected
 
         with Gateway(cluster) as gateway, concurrent.futures.ThreadPoolExecutor(6) as pool:
-            counts = [pool.submit(count, server, f"{{{tag}}}{server.resp}") for server in (door, gateway) for tag in "abc"]
+            counts = [pool.submit(count, server, f"{{{tag}}}{server.resp}") for server in (door, gateway)
+                      for tag in "abc"]
             try:
                 for node in [each for each in cluster.nodes if each is not door] * 2:
                     cluster.ctl("node", "can-stop", node.name, "--wait", through=[door])
@@ -63,7 +64,8 @@ def test_a_node_can_stop_only_while_the_others_are_ready():
         last.kill()
         assert re.search("0, 1.* 2 wait for n3", cluster.ctl("node", "can-stop", "n1", ok=False))
         assert not get(first, "/cluster/can-stop?node=n1")["can_stop"]
-        assert "n3" in Stub(first).cluster("CanStop", cluster_pb.CanStopRequest(node="n1"), cluster_pb.CanStopResponse).waits_for[0]
+        assert "n3" in Stub(first).cluster("CanStop", cluster_pb.CanStopRequest(node="n1"),
+                                           cluster_pb.CanStopResponse).waits_for[0]
         cluster.ctl("node", "can-stop", "n3", "--wait")
         last.start()
         cluster.ctl("node", "can-stop", "n1", "--wait")
@@ -87,8 +89,10 @@ def test_users_get_the_least_rights():
         remedy = re.search(r"fluxctl (user change shop .*)", cluster.ctl("doctor"))[1]
         cluster.ctl(*remedy.split())
         assert "may replace functions" not in cluster.ctl("doctor")
-        for words, why in [("create shop", "exists"), ("change nobody on", "no such user"), ("remove nobody", "no such user"),
-                           ("change shop >secret", "could see"), ("change shop +nothing", "nothing"), ("create a\x1bb", "control")]:
+        for words, why in [("create shop", "exists"), ("change nobody on", "no such user"),
+                           ("remove nobody", "no such user"),
+                           ("change shop >secret", "could see"), ("change shop +nothing", "nothing"),
+                           ("create a\x1bb", "control")]:
             assert why in (error := cluster.ctl("user", *words.split(), ok=False)), error
         assert re.findall(r"^\w+", cluster.ctl("user", "list"), re.M) == ["NAME", "default", "shop"]
 
@@ -97,7 +101,8 @@ def test_users_get_the_least_rights():
         cluster.ctl("user", "change", "default", "off")
         cluster.ctl(*flags, "export", str(cluster.dir / "all.rdb"))
         assert b"Oslo" in (cluster.dir / "all.rdb").read_bytes()
-        variables = {**os.environ, "FLUXCTL_ENDPOINTS": endpoints(cluster), "FLUXCTL_USER": flags[1], "FLUXCTL_PASSWORD_FILE": flags[3]}
+        variables = {**os.environ, "FLUXCTL_ENDPOINTS": endpoints(cluster), "FLUXCTL_USER": flags[1],
+                     "FLUXCTL_PASSWORD_FILE": flags[3]}
         repository.backup("create", env=variables)
         repository.backup("create", "--endpoints", endpoints(cluster), *flags)
         error = cluster.ctl(*flags, "import", str(cluster.dir / "all.rdb"), "--db", "0=new", ok=False)
@@ -113,12 +118,14 @@ def test_a_bundle_has_all_nodes_and_no_secret():
         cluster.ctl("debug", "bundle", str(folder))
         files = {path.name: path.read_text() for path in folder.iterdir()}
         assert "max-memory" in files["settings.json"] and "no_backup" in files["findings.json"]
-        assert all(f"n{n} " in files[f"node-{n}-log.txt"] and "fluxkv_" in files[f"node-{n}-metrics.txt"] for n in (1, 2, 3))
+        assert all(f"n{n} " in files[f"node-{n}-log.txt"] and "fluxkv_" in files[f"node-{n}-metrics.txt"]
+                   for n in (1, 2, 3))
         assert not re.search("the-value|the-password|scrypt", "".join(files.values()))
         assert "not empty" in cluster.ctl("debug", "bundle", str(folder), ok=False)
         for node in cluster.nodes[1:]:
             node.kill()
-        assert "node-3-status" in cluster.ctl("--timeout", "3", "debug", "bundle", str(cluster.dir / "outage"), ok=False)
+        assert "node-3-status" in cluster.ctl("--timeout", "3", "debug", "bundle", str(cluster.dir / "outage"),
+                                              ok=False)
         assert "no_quorum" in (cluster.dir / "outage/findings.json").read_text()
 
 
@@ -138,7 +145,8 @@ def test_one_founder_says_that_it_waits_for_the_others():
 
 
 def outcome(cluster, *words):
-    done = subprocess.run([BIN / "fluxctl", "--endpoints", f"127.0.0.1:{cluster.nodes[0].http}", *words], cwd=cluster.dir,
+    done = subprocess.run([BIN / "fluxctl", "--endpoints", f"127.0.0.1:{cluster.nodes[0].http}", *words],
+                          cwd=cluster.dir,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=90)
     return done.returncode, done.stdout
 
@@ -147,14 +155,15 @@ def subcommands():
     """Those of the reference that talk to a cluster, with arguments."""
     examples = {"node add": "n9=127.0.0.1:1", "node role": "1 reader", "balance": "off", "replication mode": "async",
                 "scrub every": "1h", "scrub repair": "--group 1 --trust 1", "plan limits": "--moves 1", "promote": "1",
-                "quota set": "default --keys 1", "user change": "default on", "index create": "i f:tag", "node can-stop": "1",
-                "shard split": "1 slot:5", "setting set": "move-rate 1MiB", "setting reset": "move-rate", "export": "all.rdb",
-                "transfer-leader": "--group 1", "keyspace feed": "default on", "group auto": "on", "recover": "--keep n1",
+                "quota set": "default --keys 1", "user change": "default on", "index create": "i f:tag",
+                "node can-stop": "1", "shard split": "1 slot:5", "setting set": "move-rate 1MiB",
+                "setting reset": "move-rate", "export": "all.rdb", "transfer-leader": "--group 1",
+                "keyspace feed": "default on", "group auto": "on", "recover": "--keep n1",
                 "placement prefer-leaders": "--none"}
     for title in re.findall(r"^## fluxctl (.*)", (ROOT / "docs/reference/fluxctl.md").read_text(), re.M):
         name = " ".join(word for word in title.split() if re.fullmatch("[a-z-]+", word))
         if name.split()[0] not in ("wal", "cert", "snapshot", "chaos", "import"):
-            yield name, examples[name].split() if name in examples else ["1" for word in title.split() if word[0].isupper()]
+            yield name, examples.get(name, "1 " * sum(word[0].isupper() for word in title.split())).split()
 
 
 def walk(cluster, *flags, leave_out=()):
@@ -166,7 +175,8 @@ def walk(cluster, *flags, leave_out=()):
 
 
 def expect_failures(outcomes, reason):
-    wrong = [f"{name}: {code} {text[:300]!r}" for name, (code, text) in outcomes.items() if code <= 0 or not re.search(reason, text)]
+    wrong = [f"{name}: {code} {text[:300]!r}"
+             for name, (code, text) in outcomes.items() if code <= 0 or not re.search(reason, text)]
     assert not wrong, "\n".join(wrong)
 
 
@@ -190,7 +200,8 @@ def test_without_a_quorum_only_views_succeed():
         outcomes = walk(cluster, leave_out=("watch", "bench", "verify", "upgrade finalize"))
         views = {name for name in outcomes if name.split()[-1] in ("status", "list", "show", "history", "hot", "slow")}
         expect_failures({name: outcomes[name] for name in outcomes.keys() - views}, "fluxctl: ")
-        expect_failures({name: outcomes[name] for name in ("put", "quota set", "setting set", "user create")}, "quorum|leader")
+        expect_failures({name: outcomes[name] for name in ("put", "quota set", "setting set", "user create")},
+                        "quorum|leader")
 
 
 def test_each_mistyped_subcommand_gets_its_name():

@@ -30,7 +30,8 @@ def test_a_full_keyspace_refuses_growth_at_every_door_and_loses_nothing():
             for door in map(connect, [*cluster.nodes, gateway]):
                 for words in ("SET new v", "APPEND key:1 v", "RPUSH list e", "MSET a 1 b 2 c 3 d 4", "COPY key:1 new",
                               "EVAL redis.call('set',KEYS[1],1) 1 new", "EVAL redis.call('mset','a',1,'b',2) 2 a b"):
-                    assert "quota of 100000 bytes" in (error := error_of(door.execute_command, *words.split())), (words, error)
+                    error = error_of(door.execute_command, *words.split())
+                    assert "quota of 100000 bytes" in error, (words, error)
                 for atomic in (True, False):
                     assert "quota" in error_of(door.pipeline(atomic).get("key:1").set("new", "v").execute)
                 assert door.pipeline(False).set("new", "v").strlen("key:1").execute(False)[1] == 1000
@@ -75,7 +76,8 @@ def test_the_count_of_keys_survives_a_move_a_restart_and_a_restore():
             check(copy)
         cluster.ctl("quota", "set", "default", "--keys", "0")
         wait_for("the end of the quota", lambda: "no error" in error_of(connect(cluster.nodes[0]).set, "new", "v"))
-        for words, why in [(("none", "--keys", "1"), "none"), (("default",), "at least one"), (("default", "--keys", "-1"), "negative")]:
+        for words, why in [(("none", "--keys", "1"), "none"), (("default",), "at least one"),
+                           (("default", "--keys", "-1"), "negative")]:
             assert why in cluster.ctl("quota", "set", *words, ok=False)
 
 
@@ -111,7 +113,8 @@ def test_requests_wait_for_their_rate_and_none_fails():
         def over_http():
             assert {http("GET", node.http, "/kv/none")[0] for _ in range(250)} == {404}
 
-        for work in (lambda: pipeline(node), over_http, lambda: [stub.kv("Put", key=b"k", value=b"v") for _ in range(250)],
+        for work in (lambda: pipeline(node), over_http,
+                     lambda: [stub.kv("Put", key=b"k", value=b"v") for _ in range(250)],
                      lambda: pipeline(gateway)):
             began = time.monotonic()
             work()

@@ -1,4 +1,4 @@
-"""Goal: the cluster keeps settings across restarts, says where each value comes from, and stores none that a node refuses."""
+"""Goal: the cluster keeps settings across restarts, names their sources, and stores none that a node refuses."""
 import resource
 
 from cluster import Cluster, wait_for
@@ -11,7 +11,8 @@ def wait_values(cluster, name, *expected):
     """`expected` has "VALUE SOURCE" for each node."""
     def values():
         rows = [row for row in get(cluster.nodes[0], "/cluster/settings")["settings"] if row["name"] == name]
-        return tuple(f"{row['value']} {row['source']}" for node in cluster.nodes for row in rows if node.name in row["nodes"])
+        return tuple(f"{row['value']} {row['source']}" for node in cluster.nodes
+                     for row in rows if node.name in row["nodes"])
     try:
         wait_for(f"{name}: {expected}", lambda: values() == expected)
     except AssertionError as error:
@@ -36,8 +37,8 @@ def test_a_flag_wins_over_the_node_the_cluster_and_the_file():
         assert "the flag wins" in cluster.ctl("setting", "set", name, "10")
         cluster.ctl("setting", "set", name, "11", "--node", "n1")
         assert "after a restart" in cluster.ctl("setting", "set", "request-timeout", "7s")
-        wait_for("the files", lambda: all((node.data / "settings").exists() and b"7s" in (node.data / "settings").read_bytes()
-                                          for node in cluster.nodes))
+        files = [node.data / "settings" for node in cluster.nodes]
+        wait_for("the files", lambda: all(file.exists() and b"7s" in file.read_bytes() for file in files))
         for _ in range(2):
             wait_values(cluster, name, "11 node", "10 cluster", "3 flag")
             assert [connect(node).config_get(name)[name] for node in cluster.nodes] == ["11", "10", "3"]
@@ -69,7 +70,8 @@ def test_a_value_that_a_node_cannot_take_harms_none():
     picky = cluster.nodes[2]
     picky.extra = ["--heartbeat-interval", "90ms"]
     with cluster:
-        for name, value, why in [("max-memroy", "1GiB", "did you mean 'max-memory'"), ("max-memory", "much", "max-memory"),
+        for name, value, why in [("max-memroy", "1GiB", "did you mean 'max-memory'"),
+                                 ("max-memory", "much", "max-memory"),
                                  ("max-memory", "4", "give a unit"), ("data-dir", "/", "belongs to a machine"),
                                  ("sentinel-name", "a\nb", "printable"), ("a\x1bb", "1", "a\\x1"),
                                  ("election-timeout", "160ms", "n3")]:

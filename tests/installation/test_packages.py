@@ -129,7 +129,7 @@ def test_the_services_work_together_as_they_are_configured():
         question = services[0].unit["ExecStop"].lstrip("-").replace("/usr/bin", f"{unpacked()}/usr/bin")
         assert "n1 can stop" in run("/bin/sh", "-c", f"{services[0].unit['Environment']} {question}",
                                     env={"FLUXCTL_ENDPOINTS": localize("127.0.0.1:8379")})
-        assert {path.name for path in (unpacked() / "usr/share/fluxkv/monitoring").iterdir()} == {"alerts.yml", "fluxkv.json"}
+        assert set(os.listdir(unpacked() / "usr/share/fluxkv/monitoring")) == {"alerts.yml", "fluxkv.json"}
         for service in services[:2]:
             service.reload()
         wait_for("readiness of the gateway", lambda: http("GET", ports["8080"], "/readyz")[0] == 200)

@@ -119,7 +119,7 @@ Status check_stop(const Common& common, StopFlags flags) {
     flags.node = asked.name;
   }
   std::optional<doctor::StopVerdict> verdict;
-  const Status status = wait_until({.pause = Millis(500), .quiet = Micros(0)}, [&]() -> Obstacle {
+  Status status = wait_until({.pause = Millis(500), .quiet = Micros(0)}, [&]() -> Obstacle {
     const Result<doctor::StopVerdict> found = ask_about_stop(common, flags.node);
     // A cluster that has answered once may be silent during an election.
     if (!found.ok())
