@@ -44,7 +44,8 @@ def test_lintian_finds_no_error():
 def test_the_package_has_what_an_operator_needs():
     root = unpacked()
     assert (root / "DEBIAN/conffiles").read_text().split() == [
-        "/etc/fluxkv/backup.yaml", "/etc/fluxkv/cdc.env", "/etc/fluxkv/gateway.yaml", "/etc/fluxkv/node.yaml"]
+        "/etc/fluxkv/backup.yaml", "/etc/fluxkv/cdc.env", "/etc/fluxkv/gateway.yaml", "/etc/fluxkv/node.yaml",
+        "/etc/fluxkv/stop.env"]
     for program in ("fluxkv", "fluxctl"):
         assert run(root / "usr/bin" / program, "--version") == run(BIN / program, "--version")
         for path in (f"man/man1/{program}.1.gz", f"bash-completion/completions/{program}",
