@@ -135,7 +135,7 @@ class AdminService {
   virtual bool has_feed(KeyspaceRef keyspace) const = 0;
   // As this node knows it now. kNoEviction unless the service is a node's.
   virtual EvictionPolicy eviction_of(KeyspaceRef) const { return EvictionPolicy::kNoEviction; }
-  // Of the keyspaces that have a quota. Empty unless the service is a node's.
+  // The use of the keyspaces that have a quota. Empty unless the service is a node's.
   virtual std::vector<QuotaUse> quotas() const { return {}; }
   // All nodes understand the requests of this version.
   virtual ClusterVersion cluster_version() const { return kVersion1; }

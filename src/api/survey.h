@@ -95,7 +95,7 @@ struct SurveyRequest {
   }
 };
 
-// Who has changed or exported what. All texts are printable, and none has a secret or a value.
+// A line of the audit stream. All texts are printable, and none has a secret or a value.
 struct AuditEvent {
   WallMillis at;
   std::string user;

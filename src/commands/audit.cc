@@ -1,4 +1,4 @@
-// Which commands leave a line in the audit stream.
+// The commands that leave a line in the audit stream.
 #include <algorithm>
 
 #include "commands/command.h"

@@ -17,7 +17,7 @@ Result<ServerOptions> options_with_stored_settings(const Settings& settings, con
 
 class NodeSettings {
  public:
-  // What a node keeps in its file `settings`, because it needs them before it reaches the cluster.
+  // The contents of the file `settings`. A node needs them before it reaches the cluster.
   struct Known {
     NodeId self;
     api::StoredSettings stored;

@@ -1,4 +1,4 @@
-// What a node knows of the quotas of keyspaces and of their use (docs/design/0040-quotas.md). Thread-safe.
+// A node's accounts of the quotas of keyspaces and of their use (docs/design/0040-quotas.md). Thread-safe.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -35,7 +35,7 @@ struct QuotaStanding {
   }
 };
 
-// Of one keyspace. A changed quota gets a new account.
+// The account of one keyspace. A changed quota gets a new account.
 class QuotaAccount {
  public:
   QuotaAccount(std::string of, api::KeyspaceRef ref, api::KeyspaceQuota limit, bool has_policy)

@@ -1,4 +1,4 @@
-// What an operator must know about a change of a setting or of a quota. Pure.
+// The notes for an operator on a change of a setting or of a quota. Pure.
 #pragma once
 
 #include <string>

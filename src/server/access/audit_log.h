@@ -15,7 +15,7 @@ namespace flux::server::access {
 
 enum class Repeats : uint8_t {
   kRecorded,
-  // Of the like acts of one user and host, the first in a minute is recorded, and then their number.
+  // The like acts of one user and host get a line for the first in a minute, and one with their number.
   kCounted,
   kCountedRefusals,  // apart from the others, because strangers can cause them
 };
