@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import hashlib
 import json
+import os
 import pathlib
 import re
 import shlex
@@ -15,6 +16,8 @@ import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 WORK = ROOT / "build/tidy"
+# Like ccache, this folder serves all checkouts of the machine.
+RECEIPTS = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "fluxkv/tidy"
 # Version 22 does not search the headers of other libraries, and so takes a third of the time.
 PROGRAM = "clang-tidy-22" if shutil.which("clang-tidy-22") else "clang-tidy-19"
 
@@ -56,13 +59,15 @@ def make_unit(name: str, paths: list[pathlib.Path], flags: list[str], checked: s
     shown = "|".join(re.escape(f"/{path.relative_to(ROOT)}") + "$" for path in inputs if path in checked)
     command = [PROGRAM, "--quiet", f"--config-file={ROOT}/.clang-tidy", f"--header-filter={shown}", str(source), "--",
                *flags]
-    digest = hashlib.sha256(common_inputs() + repr(command).encode() + b"\0".join(path.read_bytes() for path in inputs))
-    return Unit(name, command, WORK / f"{digest.hexdigest()}.passed")
+    words = repr([command, paths]).replace(str(ROOT), "")
+    digest = hashlib.sha256(common_inputs() + words.encode() + b"\0".join(path.read_bytes() for path in inputs))
+    return Unit(name, command, RECEIPTS / f"{digest.hexdigest()}.passed")
 
 
 def units(files: list[str]) -> list[Unit]:
     """A header is checked with the sources that include it, and otherwise with the flags of the nearest source."""
-    WORK.mkdir(parents=True, exist_ok=True)
+    for folder in (WORK, RECEIPTS):
+        folder.mkdir(parents=True, exist_ok=True)
     checked = {ROOT / name for name in files if name.endswith((".cc", ".h"))}
     commands = {pathlib.Path(entry["file"]): shlex.split(entry["command"])
                 for entry in json.loads((ROOT / "build/clang/compile_commands.json").read_text())}

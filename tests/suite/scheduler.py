@@ -37,7 +37,7 @@ class Job:
     after: tuple = ()  # jobs that must have passed
     environment: dict = dataclasses.field(default_factory=dict)
     is_alone: bool = False  # only builds and batch jobs run meanwhile
-    seconds_max: int = 3000
+    seconds_max: int = 3000  # see may_starve()
 
 
 @dataclasses.dataclass
@@ -55,6 +55,7 @@ class Run:
 
     def __init__(self, job, folder, log):
         self.job, self.log, self.began = job, log, time.monotonic()
+        self.polled, self.seconds_used = self.began, 0.0
         self.interrupted = None  # when the job got SIGINT
         with open(log, "wb") as output:
             self.process = subprocess.Popen(["nice", f"-n{job.lane.niceness}", *job.command], cwd=folder,
@@ -65,10 +66,13 @@ class Run:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.process.pid, number)
 
-    def poll(self):
+    def poll(self, was_starved):
         """Returns the Outcome once the job has ended."""
-        seconds = time.monotonic() - self.began
-        if seconds > self.job.seconds_max:
+        now = time.monotonic()
+        seconds = now - self.began
+        self.seconds_used += 0 if was_starved else now - self.polled
+        self.polled = now
+        if self.seconds_used > self.job.seconds_max:
             self.interrupt()
             if self.grace_left() == 0:
                 self.signal(signal.SIGKILL)
@@ -107,6 +111,11 @@ def has_room(job, running):
     return sum(run.job.lane == job.lane for run in running) < job.lane.width
 
 
+def may_starve(job, running):
+    """A batch job gets only the processor time that the other lanes leave, so its limit waits for their end."""
+    return job.lane == BATCH and any(run.job.lane != BATCH for run in running)
+
+
 def run_all(jobs, folder, logs: pathlib.Path, on_tick):
     """Yields the Outcome of each job. Earlier jobs start first. The run ends early if a job fails that others wait for.
     `on_tick` gets the running jobs many times a second."""
@@ -121,7 +130,7 @@ def run_all(jobs, folder, logs: pathlib.Path, on_tick):
                 raise ValueError(f"{waiting[0].name} waits for a job that never runs")
             time.sleep(0.05)
             for run in list(running):
-                if outcome := run.poll():
+                if outcome := run.poll(may_starve(run.job, running)):
                     running.remove(run)
                     ended.add(run.job)
                     yield outcome
