@@ -137,7 +137,7 @@ class LayeredStore final : public engine::RocksStore, engine::LayerHost, engine:
     for (const auto& [id, each] : tables_) stats.sst_bytes += each->bytes();
     return stats;
   }
-  void limit_memory(uint64_t bytes) override { budget_.set_limit(std::min(options_.block_cache_bytes, bytes)); }
+  void limit_memory(uint64_t bytes) override { budget_.set_limit(bytes); }
   uint64_t memory_used() const override { return budget_.layer_bytes(); }
 
  private:

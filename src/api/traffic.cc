@@ -9,6 +9,7 @@ namespace {
 
 // The requests of this much time may come at once.
 constexpr int64_t kBurstNs = 100'000'000;
+constexpr Micros kBeat = Millis(20);
 constexpr size_t kCountedKeysMax = 256;
 constexpr size_t kCountedKeyBytesMax = 200;
 constexpr size_t kBusyKeysShown = 32;
@@ -38,6 +39,8 @@ Micros RateLimit::reserve(uint64_t requests, MonoTime now, Micros wait_max) {
 RateLimit::Demand RateLimit::take_demand(MonoTime now) {
   return {.requests = requests_.exchange(0), .has_waited = has_waited_.exchange(false) || next_ns_ > nanos_of(now)};
 }
+
+Micros whole_beats(MonoTime now, Micros wait) { return wait + kBeat - (now - MonoTime() + wait) % kBeat; }
 
 void BusyKeys::note(KeyspaceId keyspace, std::string_view key, MonoTime now) {
   const std::lock_guard lock(mutex_);

@@ -38,10 +38,7 @@ class RateLimit {
 };
 
 // Lets a wait end with others, so that their requests share a turn of the loop and a sync.
-inline Micros whole_beats(MonoTime now, Micros wait) {
-  constexpr Micros kBeat = Millis(20);
-  return wait + kBeat - (now - MonoTime() + wait) % kBeat;
-}
+Micros whole_beats(MonoTime now, Micros wait);
 
 // Finds the most frequent keys in bounded memory, as Misra and Gries do. It counts only while somebody asks.
 // Thread-safe.

@@ -40,6 +40,8 @@ class UserSource {
   virtual uint64_t version() const = 0;
   // Always has the default user.
   virtual std::shared_ptr<const Users> users() const = 0;
+  // Whether this node lets in nobody, because it has just joined the cluster and does not know its users yet.
+  virtual bool is_joining() const { return false; }
 };
 
 // A change that was made from the users at revision `seen`. Refused with kPrecondition if there is a newer one.

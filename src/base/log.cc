@@ -15,7 +15,7 @@ namespace flux::log {
 namespace {
 
 struct Sink {
-  std::mutex mutex;  // guards format and node; the logger has its own
+  std::mutex mutex;  // guards node, and keeps format and the logger's pattern alike
   Format format = Format::kText;
   std::string node;
   std::shared_ptr<spdlog::sinks::ringbuffer_sink_mt> recent =
@@ -106,14 +106,19 @@ Result<Format> parse_format(std::string_view name) {
 }
 
 void configure(Level level, Format format, std::string_view node) {
+  set_level(level);
+  set_format(format);
+  const std::lock_guard lock(sink().mutex);
+  sink().node = node;
+}
+
+void set_format(Format format) {
   Sink& s = sink();
   const std::lock_guard lock(s.mutex);
   s.format = format;
-  s.node = node;
   s.logger->set_pattern(
       format == Format::kJson ? R"({"ts":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l",%v})" : "%Y-%m-%dT%H:%M:%S.%eZ %^%L%$ %v",
       spdlog::pattern_time_type::utc);
-  g_level.store(level, std::memory_order_relaxed);
 }
 
 void set_writer(Writer writer) { custom_writer() = std::move(writer); }
@@ -134,13 +139,11 @@ void write(Level level, std::string_view line) {
   if (const Writer& writer = custom_writer()) return writer(level, line);
   Sink& s = sink();
   std::string text;
-  {
-    const std::lock_guard lock(s.mutex);
-    if (s.format == Format::kJson) {
-      text = fmt::format(R"("node":"{}","msg":"{}")", json_escape(s.node), json_escape(line));
-    } else {
-      text = escape_controls(s.node.empty() ? std::string(line) : fmt::format("{} {}", s.node, line));
-    }
+  const std::lock_guard lock(s.mutex);
+  if (s.format == Format::kJson) {
+    text = fmt::format(R"("node":"{}","msg":"{}")", json_escape(s.node), json_escape(line));
+  } else {
+    text = escape_controls(s.node.empty() ? std::string(line) : fmt::format("{} {}", s.node, line));
   }
   s.logger->log(to_spdlog(level), "{}", text);
 }

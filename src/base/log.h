@@ -34,6 +34,8 @@ void set_writer(Writer writer);
 
 // Changes only the level. Thread-safe.
 void set_level(Level level);
+// Changes only the format. Thread-safe.
+void set_format(Format format);
 Level level();
 bool enabled(Level level);
 void write(Level level, std::string_view line);

@@ -50,8 +50,8 @@ LiveSetting max_memory(node::Node& node) {
   return {.name = "maxmemory", .get = [&node] { return std::to_string(node.memory_bytes_max()); }, .prepare = prepare};
 }
 
-LiveSetting max_clients(size_t fit, std::function<server::resp::Door&()> door) {
-  const auto prepare = [fit, door](std::string_view value) -> Change {
+LiveSetting max_clients(size_t fit, std::function<server::resp::Door&()> door, std::function<void(size_t)> limit) {
+  const auto prepare = [fit, limit = std::move(limit)](std::string_view value) -> Change {
     const size_t count = parse_whole_number(value).value_or(0);
     if (count == 0) {
       return Status(ErrorCode::kInvalidArgument, "argument must be a positive number");
@@ -60,7 +60,7 @@ LiveSetting max_clients(size_t fit, std::function<server::resp::Door&()> door) {
       return Status(ErrorCode::kInvalidArgument,
                     fmt::format("the system allows open files for {} clients only; see 'ulimit -n'", fit));
     }
-    return std::function<void()>([door, count] { door().set_connections_max(count); });
+    return std::function<void()>([limit, count] { limit(count); });
   };
   return {.name = "maxclients", .get = [door] { return std::to_string(door().connections_max()); }, .prepare = prepare};
 }
@@ -117,7 +117,8 @@ std::optional<Micros> parse_slow_time(std::string_view text) {
 }
 
 std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::Node& node, api::RequestLog& requests,
-                                          size_t clients_fit, std::function<server::resp::Door&()> door) {
+                                          size_t clients_fit, std::function<server::resp::Door&()> door,
+                                          std::function<void(size_t)> limit_clients) {
   const auto fixed = [](std::string name, std::string value) {
     return LiveSetting{.name = std::move(name), .get = [value] { return value; }, .prepare = nullptr};
   };
@@ -129,7 +130,7 @@ std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::N
       fixed("databases", "16"),
       fixed("dir", options.node.data_dir),
       log_level(),
-      max_clients(clients_fit, door),
+      max_clients(clients_fit, door, std::move(limit_clients)),
       max_memory(node),
       fixed(std::string(server::resp::kEvictionSetting), ""),  // the door has a value for each keyspace
       key_events(door),

@@ -11,10 +11,11 @@ namespace flux::main {
 // A duration, a number of microseconds, or -1 for never.
 std::optional<Micros> parse_slow_time(std::string_view text);
 
-// `clients_fit`: how many clients the process has descriptors for. `door` is only called by requests that came through
-// that door.
+// `clients_fit`: how many clients the process has descriptors for. `limit_clients` sets the limit of all doors. Neither
+// function is called before the loops run.
 std::vector<server::resp::Setting> visible_settings(const ProcessOptions& options, node::Node& node,
                                                     api::RequestLog& requests, size_t clients_fit,
-                                                    std::function<server::resp::Door&()> door);
+                                                    std::function<server::resp::Door&()> door,
+                                                    std::function<void(size_t)> limit_clients);
 
 }  // namespace flux::main

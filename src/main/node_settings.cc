@@ -27,22 +27,22 @@ constexpr Storable kStorable[] = {
     {"notify-keyspace-events", true, "notify-keyspace-events"},
     {"slowlog-log-slower-than", true, "slowlog-log-slower-than"},
     {"slowlog-max-len", true, "slowlog-max-len"},
-    // See Node::set_live_options().
+    // See NodeSettings::apply_options().
+    {"log-format", true},
     {"log-keep", true},
     {"lost-after", true},
     {"move-rate", true},
+    {"redis-version", true},
+    {"request-timeout", true},
+    {"rocksdb-cache", true},
     {"snapshot-log-bytes", true},
     {"split-rate", true},
     {"split-size", true},
-    // Requests, connections or leases that are under way rely on these, or a start builds on them.
+    // Open connections or leases rely on these, or a start builds on them.
     {"cross-group"},
     {"default-consistency"},
     {"election-timeout"},
     {"heartbeat-interval"},
-    {"log-format"},
-    {"redis-version"},
-    {"request-timeout"},
-    {"rocksdb-cache"},
     {"sentinel-name"},
     {"sync-thread"},
     {"wal-segment-bytes"},
@@ -87,10 +87,14 @@ Status check_alone(const std::string& name, const std::string& value) {
   alone.set_flag("election-timeout", "10m");
   alone.set_flag(name, value);
   FLUX_TRY(const ServerOptions options, server_options(alone));
-  // A forgotten unit would empty every cache, and stop the writes of all nodes.
-  const uint64_t memory = options.process.node.memory_bytes_max;
-  return memory == 0 || memory >= 1_MiB ? Status()
-                                        : invalid_argument("--max-memory is less than 1MiB; give a unit, or 0");
+  // A wrong unit would harm all nodes at once: it would empty every cache, or move replicas at each hiccup.
+  const node::NodeOptions& node = options.process.node;
+  if (node.memory_bytes_max != 0 && node.memory_bytes_max < 1_MiB)
+    return invalid_argument("--max-memory is less than 1MiB; give a unit, or 0");
+  if (node.rocksdb_cache_bytes < 1_MiB) return invalid_argument("--rocksdb-cache is less than 1MiB; give a unit");
+  if (node.lost_after.get() != Micros() && node.lost_after.get() < Millis(1'000))
+    return invalid_argument("--lost-after is less than 1s; give a longer time, or 0s");
+  return {};
 }
 
 Result<NodeSettings::Known> read_known(const std::string& data_dir) {
@@ -179,13 +183,19 @@ NodeSettings::Resolved NodeSettings::resolve(const Known& known) const {
   return all;
 }
 
+void NodeSettings::apply_options(const ServerOptions& former, const ServerOptions& options) {
+  node_->set_live_options(options.process.node);
+  server::resp::set_redis_version(options.process.redis_version);
+  if (options.log.format != former.log.format) log::set_format(options.log.format);
+}
+
 std::optional<std::string> NodeSettings::follow(NodeId self, const api::StoredSettings& stored) {
   const std::lock_guard lock(mutex_);
-  if (stored.revision <= known_.stored.revision) return std::nullopt;
   const Known before = std::exchange(known_, {self, stored});
   std::erase_if(known_.stored.of, [self](const auto& each) { return each.first != self && each.first != kNobody; });
-  wanted_ = resolve(known_);
-  node_->set_live_options(wanted_.options.process.node);
+  if (known_.stored == before.stored) return std::nullopt;
+  const ServerOptions former = std::exchange(wanted_, resolve(known_)).options;
+  apply_options(former, wanted_.options);
   for (const Storable& row : kStorable) {
     const std::string name(row.name);
     InEffect next{effective_text(name, wanted_.settings, wanted_.options), wanted_.settings.source(name)};

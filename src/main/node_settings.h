@@ -29,7 +29,7 @@ class NodeSettings {
 
   // Call it once, before the others. `of_redis`: the settings of CONFIG SET. `node` must outlive the calls.
   void attach(std::vector<server::resp::Setting> of_redis, node::Node& node, size_t clients_fit);
-  // Applies newer settings. Returns the new contents of the file, if it must change.
+  // Applies the cluster's settings, whatever their revision. Returns the new contents of the file, if it must change.
   std::optional<std::string> follow(NodeId self, const api::StoredSettings& stored);
   static constexpr const char* kFile = "settings";
 
@@ -50,6 +50,7 @@ class NodeSettings {
   };
   // These REQUIRE that mutex_ is held.
   Resolved resolve(const Known& known) const;
+  void apply_options(const ServerOptions& former, const ServerOptions& options);
   Result<ServerOptions> options_of(const Settings& settings) const;
   const server::resp::Setting* of_redis(std::string_view name) const;
   std::optional<std::string> set_by_redis(const std::string& name) const;

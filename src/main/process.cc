@@ -312,8 +312,9 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                         .all_commands = &server::resp::command_table()});
     paced_.emplace_back(*loops_[i], node_->kv(i), node_->traffic());
   }
-  const auto settings =
-      visible_settings(options, *node_, *requests_, fit, [this]() -> server::resp::Door& { return *resp_; });
+  const auto settings = visible_settings(
+      options, *node_, *requests_, fit, [this]() -> server::resp::Door& { return *resp_; },
+      std::bind_front(&NodeProcess::limit_clients, this));
   FLUX_TRY(resp_,
            server::resp::Door::open(
                certificates_->door_network("resp"), times_.for_door("resp", services),
@@ -384,6 +385,12 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
   }
   FLUX_TRY(grpc_, std::move(grpc));
   return {};
+}
+
+void NodeProcess::limit_clients(size_t count) {
+  resp_->set_connections_max(count);
+  if (wire_ != nullptr) wire_->set_connections_max(count);
+  if (grpc_ != nullptr) grpc_->set_connections_max(count);
 }
 
 void NodeProcess::add_doors(std::vector<prometheus::MetricFamily>& families) const {

@@ -57,6 +57,7 @@ class NodeProcess {
   NodeProcess() = default;
   Status open(const ProcessOptions& options, std::function<void(const Status&)> failed);
   Status open_doors(const ProcessOptions& options);
+  void limit_clients(size_t count);
   // Adds the times of all doors, and the metrics of those that can be disabled.
   void add_doors(std::vector<prometheus::MetricFamily>& families) const;
   // The services for a door whose requests wait behind it for their rate.

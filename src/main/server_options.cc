@@ -54,7 +54,7 @@ Result<std::vector<node::Founder>> founders(const Settings& settings) {
 void fit_memory_limit(const Settings& settings, uint64_t limit, node::NodeOptions& node) {
   node.system_memory_bytes_max = limit;
   if (!settings.given("max-memory")) node.memory_bytes_max = limit / 4 * 3;
-  if (!settings.given("rocksdb-cache")) node.rocksdb_cache_bytes = std::min(node.rocksdb_cache_bytes, limit / 8);
+  if (!settings.given("rocksdb-cache")) node.rocksdb_cache_bytes = std::min(node.rocksdb_cache_bytes.get(), limit / 8);
   node.rocksdb_write_buffer_bytes = std::min(node.rocksdb_write_buffer_bytes, limit / 16);
 }
 
@@ -192,7 +192,7 @@ std::vector<Setting> server_rows(ServerOptions& options) {
                "The name by which clients of Redis Sentinel ask for their master"),
       {"notify-keyspace-events", "LETTERS",
        "Events of keys that RESP clients can subscribe to, with Redis's letters, such as AKE; empty: none", ""},
-      time_row("request-timeout", node.request_timeout, Millis(10), Millis(600'000),
+      time_row("request-timeout", node.request_timeout.unshared(), Millis(10), Millis(600'000),
                "How long a request waits for a leader or an answer"),
       time_row("heartbeat-interval", node.heartbeat_interval, Millis(1), Millis(60'000),
                "How often a leader sends heartbeats to its followers"),
@@ -204,7 +204,7 @@ std::vector<Setting> server_rows(ServerOptions& options) {
       size_row("log-keep", node.log_keep_bytes.unshared(), 0,
                "The log may grow by this much to keep entries that a backup or an absent standby lacks"),
       size_row("wal-segment-bytes", node.wal_segment_bytes, 0, "Size of a log file, from 64MiB to 1GiB"),
-      size_row("rocksdb-cache", node.rocksdb_cache_bytes, 0,
+      size_row("rocksdb-cache", node.rocksdb_cache_bytes.unshared(), 0,
                "Memory for recent changes and for the cache of the RocksDB engine. If not set, at most 1/8 of the "
                "memory limit of its cgroup"),
       size_row("move-rate", node.move_bytes_per_second.unshared(), 0,

@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <atomic>
 #include <map>
 #include <set>
 #include <utility>
@@ -95,6 +96,7 @@ class Acceptor final : public PeerAcceptor {
   }
   env::Address local() const override { return local_; }
   void stop_accepting() override { listener_.reset(); }
+  void set_connections_max(size_t count) override { connections_max_ = count; }
   size_t connections() const override {
     const std::lock_guard lock(mutex_);
     return connections_.size();
@@ -104,7 +106,7 @@ class Acceptor final : public PeerAcceptor {
     std::shared_ptr<Connection> connection;
     {
       const std::lock_guard lock(mutex_);
-      if (connections_.size() >= options_.connections_max) {  // destroying the stream closes it
+      if (connections_.size() >= connections_max_) {  // destroying the stream closes it
         const MonoTime now = loop.now();
         if (!refused_ || now - *refused_ >= kRefusalPause) {
           refused_ = now;
@@ -146,6 +148,7 @@ class Acceptor final : public PeerAcceptor {
   }
 
   const PeerAcceptorOptions options_;
+  std::atomic<size_t> connections_max_ = options_.connections_max;
   PeerReceiver& receiver_;
   env::Address local_;
   mutable std::mutex mutex_;

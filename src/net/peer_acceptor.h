@@ -76,6 +76,8 @@ class PeerAcceptor {
   virtual void stop_accepting() = 0;
   // Thread-safe.
   virtual size_t connections() const = 0;
+  // Replaces the option. Open connections continue. Thread-safe.
+  virtual void set_connections_max(size_t /*count*/) {}
 };
 
 }  // namespace flux::net

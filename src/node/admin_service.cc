@@ -241,7 +241,7 @@ class LoopAdminService final : public api::AdminService {
       if (std::holds_alternative<api::SettingChange>(command->body)) return try_setting(*command, std::move(done));
       parts_.upkeep.replication->prepare(*command, [this, command, done = std::move(done)](Status status) mutable {
         if (!status.ok()) return back(std::move(done), api::ClusterReply{.status = std::move(status)});
-        submit(*command, parts_.workers.owner(kControlGroup).loop().now() + shared_.options.request_timeout / 2,
+        submit(*command, parts_.workers.owner(kControlGroup).loop().now() + shared_.options.request_timeout.get() / 2,
                std::move(done));
       });
     });
@@ -530,7 +530,8 @@ class LoopAdminService final : public api::AdminService {
         return await_use(quota->wanted.keyspace, loop.now() + kUseWait, std::move(reply), std::move(done));
       const auto* removal = std::get_if<ctrl::RemoveNode>(&command.body);
       if (code != ErrorCode::kOk || removal == nullptr) return back(std::move(done), std::move(reply));
-      await_left(removal->node, loop.now() + shared_.options.request_timeout / 2, std::move(reply), std::move(done));
+      await_left(removal->node, loop.now() + shared_.options.request_timeout.get() / 2, std::move(reply),
+                 std::move(done));
     });
   }
   // Calls `done` on the loop of this service.
@@ -589,7 +590,7 @@ class LoopAdminService final : public api::AdminService {
       loop_.post([done = std::move(done), status = std::move(status)]() mutable { done(std::move(status)); });
     };
     worker.loop().post([this, &worker, call = std::move(call), back = std::move(back)]() mutable {
-      attempt(worker, std::move(call), worker.loop().now() + shared_.options.request_timeout, std::move(back));
+      attempt(worker, std::move(call), worker.loop().now() + shared_.options.request_timeout.get(), std::move(back));
     });
   }
 

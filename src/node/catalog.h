@@ -17,7 +17,7 @@ class Catalog final : public api::KvService {
   void read(const api::ReadRequest& request, api::ReadDone done) override;
 
  private:
-  MonoTime deadline() const { return loop_.now() + owner_.options().request_timeout; }
+  MonoTime deadline() const { return loop_.now() + owner_.options().request_timeout.get(); }
 
   env::Loop& loop_;
   Worker& owner_;

@@ -158,7 +158,7 @@ void Lanes::release(uint64_t lane) {
       continue;
     }
     write.waiter.order.epoch = is_first ? 0 : epoch;
-    write.waiter.deadline = std::max(write.waiter.deadline, state.succeeded + patience_);
+    write.waiter.deadline = std::max(write.waiter.deadline, state.succeeded + patience_.get());
     const bool is_late = write.waiter.deadline <= loop_.now();
     if (is_late) state.epoch = 0;
     pauses || is_late ? host_.send_after_pause(std::move(write)) : host_.send_now(std::move(write));

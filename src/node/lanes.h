@@ -19,6 +19,7 @@
 #include <memory>
 
 #include "base/lifetime.h"
+#include "base/published.h"
 #include "node/replica/requests.h"
 #include "node/written_keys.h"
 
@@ -41,8 +42,8 @@ class LaneHost {
 
 class Lanes {
  public:
-  // A held write has `patience` from the newest success of its lane.
-  Lanes(env::Loop& loop, LaneHost& host, Routing& home, Micros patience)
+  // A held write has `patience` from the newest success of its lane. The references must outlive the lanes.
+  Lanes(env::Loop& loop, LaneHost& host, Routing& home, const Live<Micros>& patience)
       : loop_(loop), host_(host), home_(home), patience_(patience) {}
   ~Lanes();
   Lanes(const Lanes&) = delete;
@@ -108,7 +109,7 @@ class Lanes {
   env::Loop& loop_;
   LaneHost& host_;
   Routing& home_;
-  const Micros patience_;
+  const Live<Micros>& patience_;
   absl::flat_hash_map<uint64_t, Lane> lanes_;       // Invariant: each has a write that is under way or held
   absl::flat_hash_map<uint64_t, size_t> barriers_;  // of each lane that has any
   size_t held_bytes_ = 0;

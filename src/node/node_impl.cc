@@ -85,6 +85,8 @@ Status NodeImpl::start(const JoinTicket* ticket) {
                                                  .checks_certified_names = true},
                                                 *peer_server_));
   controller_->start(has_data);
+  if (world_.on_settings || users_->has_stored_users())
+    workers_.owner(kControlGroup).loop().post(lifetime_.guard([this] { replace_files_by_state(); }));
   if (world_.watch_loop != nullptr) busy_notices_ = std::make_unique<BusyNotices>(*shared_, workers_);
   log::info("node {} ('{}') of cluster {:016x}, start number {}, engine {}, fsync {}, {} worker(s)", identity_.node,
             identity_.name, identity_.cluster.value(), identity_.boot, to_string(options_.engine),
@@ -112,7 +114,7 @@ Status NodeImpl::open_storage() {
   wal_ = std::move(opened).value();
   for (const std::string& finding : wal_->recovery().findings) log::warn("log: {}", finding);
   FLUX_TRY(engines_, Engines::open(options_, world_.entropy, world_.open_store));
-  engines_->fit_into(options_.memory_bytes_max);
+  engines_->fit_into(options_.memory_bytes_max, options_.rocksdb_cache_bytes);
   snapshots_ = std::make_unique<SnapshotStore>(world_.fs, options_.data_dir + "/snapshots");
   persister_ = std::make_unique<Persister>(*wal_, world_.log_executor, world_.log_staging, world_.housekeeping,
                                            options_.fsync, world_.fatal);
@@ -262,12 +264,28 @@ void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
     worker.loop().post([&worker, cluster_state] { worker.set_cluster_state(cluster_state); });
   }
   upkeep_.quotas->on_cluster_state();
-  const uint64_t revision = controller_->state().settings.revision;
-  if (!world_.on_settings || std::exchange(told_settings_, revision) == revision) return;
-  // The process may not have its doors yet.
-  workers_.owner(kControlGroup).loop().post([this] {
-    world_.on_settings(identity_.node, controller_->state().settings);
-  });
+  if (has_caught_up_) tell_settings();
+}
+
+// Files stand in for the users and the settings while the node starts. They may also be newer than the controller's
+// state, if a recovery or a power cut without fsync has taken its last changes.
+void NodeImpl::replace_files_by_state() {
+  constexpr Micros kPause = Millis(100);
+  controller_->catch_up(lifetime_.guard([this](const Status& status) {
+    if (!status.ok()) {
+      workers_.owner(kControlGroup).loop().call_after(kPause, lifetime_.guard([this] { replace_files_by_state(); }));
+      return;
+    }
+    has_caught_up_ = true;
+    users_->replace_by(*controller_->cluster_state());
+    tell_settings();
+  }));
+}
+
+void NodeImpl::tell_settings() {
+  const api::StoredSettings& settings = controller_->state().settings;
+  if (world_.on_settings && std::exchange(told_settings_, settings.revision) != settings.revision)
+    world_.on_settings(identity_.node, settings);
 }
 
 // A removed node stays in the registry while it is a member of group 0: its vote may be needed to commit its removal.
@@ -299,6 +317,9 @@ void NodeImpl::set_live_options(const NodeOptions& options) {
   options_.lost_after = options.lost_after;
   options_.snapshot_log_bytes = options.snapshot_log_bytes;
   options_.log_keep_bytes = options.log_keep_bytes;
+  options_.request_timeout = options.request_timeout;
+  options_.rocksdb_cache_bytes = options.rocksdb_cache_bytes;
+  engines_->fit_into(memory_bytes_max(), options_.rocksdb_cache_bytes);
 }
 
 NodeStats NodeImpl::stats() const {
@@ -376,6 +397,7 @@ void NodeImpl::drain(env::Task done) {
 }
 
 void NodeImpl::stop_services() {
+  lifetime_.end();
   busy_notices_.reset();
   acceptor_.reset();
   peer_server_.reset();

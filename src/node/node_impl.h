@@ -51,7 +51,7 @@ class NodeImpl final : public Node {
   uint64_t memory_bytes_max() const override { return admission_->memory_bytes_max(); }
   void set_memory_bytes_max(uint64_t bytes) override {
     admission_->set_memory_bytes_max(bytes);
-    engines_->fit_into(bytes);
+    engines_->fit_into(bytes, options_.rocksdb_cache_bytes);
   }
   void drain(env::Task done) override;
   Status close() override;
@@ -68,15 +68,18 @@ class NodeImpl final : public Node {
   Status start_workers(ReplicaList replicas);
   Status start_controller();
   void start_upkeep();
-  // The next three functions run on the loop of group 0.
+  // The next five functions run on the loop of group 0.
   void on_cluster_state(const ClusterStatePtr& cluster_state);
+  void replace_files_by_state();
+  void tell_settings();
   void refresh_registry(const ClusterState& cluster_state);
   void report_load(const LoadReport& report);
   void stop_services();
 
   World world_;
   NodeOptions options_;
-  uint64_t told_settings_ = 0;  // the revision that World::on_settings has got
+  bool has_caught_up_ = false;             // with the controller, since the start
+  std::optional<uint64_t> told_settings_;  // the revision that World::on_settings has got
   const MonoTime started_;
   std::atomic<bool> draining_ = false;
   MemoryPressure pressure_;
@@ -115,6 +118,7 @@ class NodeImpl final : public Node {
   std::unique_ptr<PeerServer> peer_server_;
   std::unique_ptr<net::PeerAcceptor> acceptor_;
   std::unique_ptr<BusyNotices> busy_notices_;
+  Lifetime lifetime_;
 };
 
 }  // namespace flux::node

@@ -95,7 +95,8 @@ class LanesTest : public ::testing::Test, public LaneHost, public Routing {
   void release_shard(GroupId, ShardId, ConfigNum, api::AdminDone) override {}
 
   env::testing::FakeLoop loop_;
-  Lanes lanes_{loop_, *this, *this, Millis(1'000)};
+  const Live<Micros> patience_ = Millis(1'000);
+  Lanes lanes_{loop_, *this, *this, patience_};
   std::string events_;
 };
 

@@ -104,7 +104,7 @@ struct World {
   std::function<void(NodeId from, std::string request, api::CallDone done)> on_door_call = nullptr;
   // These three run on the loop of group 0, and may be null. This one adds what the process knows to a report.
   std::function<void(const api::SurveyRequest&, api::NodeDetails&)> add_details = nullptr;
-  // Gets the settings after they have changed. They may be old ones while the node starts.
+  // Gets the settings once the node has caught up with the controller, and after each change.
   std::function<void(NodeId self, const api::StoredSettings&)> on_settings = nullptr;
   // Learns that a node at `address` has asked to be added.
   std::function<void(const api::AddNode&, const std::string& address, const Status& outcome)> on_enrolled = nullptr;

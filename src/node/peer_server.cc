@@ -254,7 +254,8 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
                       // timeline.
                       if (replica == nullptr || (group_id != kControlGroup && workers_.owner(group_id).is_recovering()))
                         return done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
-                      const MonoTime deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout;
+                      const MonoTime deadline =
+                          workers_.owner(group_id).loop().now() + shared_.options.request_timeout.get();
                       replica->writes().submit({.request = std::move(request),
                                                 .waiter = {.done = done,
                                                            .deadline = deadline,
@@ -318,7 +319,7 @@ Status PeerServer::on_routed_read(const Connection& connection, const net::Frame
   FLUX_TRY(WaitingRead read, WaitingRead::decode(decoder.raw(decoder.remaining()), done, MonoTime()));
   read.may_reroute = false;
   workers_.on_owner(group_id, connection->loop(), [this, group_id, read = std::move(read)]() mutable {
-    read.deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout;
+    read.deadline = workers_.owner(group_id).loop().now() + shared_.options.request_timeout.get();
     Replica* replica = workers_.owner(group_id).find(group_id);
     if (replica == nullptr || !replica->has_state()) {
       return read.done({.status = Status(ErrorCode::kNotLeader, "no such group here")});

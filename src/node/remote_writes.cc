@@ -97,7 +97,7 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
 
 void RemoteWrites::note_served(Writes::iterator served) {
   newest_served_ = served->first;
-  patient_until_ = worker_.loop().now() + worker_.options().request_timeout;
+  patient_until_ = worker_.loop().now() + worker_.options().request_timeout.get();
   const uint64_t lane = served->second.pending.waiter.order.lane;
   for (auto earlier = sent_.begin(); lane != 0 && earlier != served; ++earlier) {
     if (earlier->second.pending.waiter.order.lane == lane) earlier->second.is_overtaken = true;

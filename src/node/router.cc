@@ -85,7 +85,7 @@ Router::~Router() {
 }
 
 MonoTime Router::new_deadline(MonoTime wanted) const {
-  return std::min(wanted, worker_.loop().now() + worker_.options().request_timeout);
+  return std::min(wanted, worker_.loop().now() + worker_.options().request_timeout.get());
 }
 
 Replica* Router::local_replica(GroupId group) {

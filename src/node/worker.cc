@@ -340,7 +340,7 @@ void Worker::forward_write(const WriteForward& write, PeerReply reply) {
 
 // Both ways go through the loop, because the caller may be in the middle of an entry.
 void Worker::send_step(GroupId group, std::string request, api::WriteDone done) {
-  WriteWaiter waiter{.deadline = loop_.now() + options().request_timeout, .may_reroute = false, .bound = group};
+  WriteWaiter waiter{.deadline = loop_.now() + options().request_timeout.get(), .may_reroute = false, .bound = group};
   waiter.done = [&loop = loop_, done = std::move(done)](api::WriteReply reply) mutable {
     if (reply.status.ok() && reply.results.size() != 1) reply.status = {ErrorCode::kUnavailable, "the group is gone"};
     loop.post([done = std::move(done), reply = std::move(reply)]() mutable { done(std::move(reply)); });

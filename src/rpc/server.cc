@@ -47,6 +47,8 @@ class ServerImpl final : public Server {
     }
   }
 
+  void set_connections_max(size_t count) override { connections_max_ = count; }
+
   ServerStats stats() const override {
     ServerStats sum{.connections = connections_};
     for (const auto& [loop, here] : per_loop_) {
@@ -75,7 +77,7 @@ class ServerImpl final : public Server {
 
   void accept(env::Loop& loop, std::unique_ptr<env::Stream> stream) {
     Here& here = per_loop_.at(&loop);
-    if (connections_ >= options_.connections_max || here.draining) return;  // this drops the stream and so closes it
+    if (connections_ >= connections_max_ || here.draining) return;  // this drops the stream and so closes it
     ++connections_;
     const uint64_t id = here.next_id++;
     std::unique_ptr<Guard> guard = here.make_guard ? here.make_guard(stream->peer_address()) : nullptr;
@@ -92,6 +94,7 @@ class ServerImpl final : public Server {
   const ServerOptions options_;
   std::map<env::Loop*, Here> per_loop_;  // has the same loops since the constructor
   std::atomic<size_t> connections_ = 0;
+  std::atomic<size_t> connections_max_ = options_.connections_max;
   std::atomic<size_t> busy_loops_ = 0;  // while draining
   env::Task on_drained_;
   env::Address local_;

@@ -33,6 +33,8 @@ class Server {
   virtual void drain(env::Task done) = 0;
   // Sums over all loops, slightly delayed. Any thread.
   virtual ServerStats stats() const = 0;
+  // Replaces the option. Any thread.
+  virtual void set_connections_max(size_t count) = 0;
 };
 
 }  // namespace flux::rpc

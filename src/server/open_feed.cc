@@ -35,8 +35,11 @@ api::FeedLimits default_limits(const api::NodeStatus& node) {
   return limits;
 }
 
-void begin_feed(const LoopServices& services, const std::string& keyspace,
+void begin_feed(const LoopServices& services, const std::string& keyspace, const access::Client& by,
                 absl::AnyInvocable<void(const Status&)> done) {
+  access::AuditLog* const log = services.access != nullptr ? services.access->audit_log() : nullptr;
+  done = with_audit(access::AuditLine(log, services.loop->wall_now(), by, "keyspace/feed", keyspace + ", for a watch"),
+                    std::move(done));
   services.admin->status([&services, keyspace, done = std::move(done)](const api::NodeStatus& node) mutable {
     const api::FeedLimits limits = default_limits(node);
     if (limits.bytes_max < api::FeedLimits().bytes_max) {
@@ -52,7 +55,7 @@ void begin_feed(const LoopServices& services, const std::string& keyspace,
 void begin_and_open(const LoopServices& services, api::KeyspaceRef keyspace, const FeedPlace& place, FeedOpened done) {
   if (services.admin->has_feed(keyspace)) return done(open(services, keyspace, place));
   if (!place.may_begin) return done(Status(ErrorCode::kPrecondition, "the keyspace has no change feed"));
-  begin_feed(services, place.keyspace,
+  begin_feed(services, place.keyspace, place.by,
              [&services, keyspace, place, done = std::move(done)](const Status& status) mutable {
                if (!status.ok()) return done(status);
                done(open(services, keyspace, place));
@@ -99,19 +102,21 @@ void open_key_feed(const LoopServices& services, const std::string& keyspace, Fe
     if (node.cluster_version >= kVersion2 && found && services.feeds != nullptr) {
       return done(services.feeds->watch_keys(*found));
     }
-    open_feed(services, {.keyspace = keyspace, .after = {}}, std::move(done));
+    open_feed(services, {.keyspace = keyspace, .after = {}, .by = {"(a subscriber)", {}, {}, "resp"}}, std::move(done));
   });
 }
 
-void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done) {
-  services.admin->cluster({}, [&services, keyspace, done = std::move(done)](Result<api::ClusterView> view) mutable {
-    if (!view.ok()) return done(view.status());
-    const auto found = std::find_if(view->keyspaces.begin(), view->keyspaces.end(),
-                                    [&](const api::KeyspaceView& each) { return each.id == keyspace.id; });
-    if (found == view->keyspaces.end()) return done(Status(ErrorCode::kNotFound, "there is no such keyspace"));
-    if (found->feed) return done({});
-    begin_feed(services, found->name, std::move(done));
-  });
+void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, access::Client by,
+                absl::AnyInvocable<void(const Status&)> done) {
+  services.admin->cluster(
+      {}, [&services, keyspace, by = std::move(by), done = std::move(done)](Result<api::ClusterView> view) mutable {
+        if (!view.ok()) return done(view.status());
+        const auto found = std::find_if(view->keyspaces.begin(), view->keyspaces.end(),
+                                        [&](const api::KeyspaceView& each) { return each.id == keyspace.id; });
+        if (found == view->keyspaces.end()) return done(Status(ErrorCode::kNotFound, "there is no such keyspace"));
+        if (found->feed) return done({});
+        begin_feed(services, found->name, by, std::move(done));
+      });
 }
 
 Result<Version> parse_place(const std::string& text, Edge edge) {

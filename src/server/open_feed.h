@@ -20,6 +20,7 @@ struct FeedPlace {
   std::string prefix = {};                      // of the keys that the caller needs
   std::optional<api::KeysRead> keys_read = {};  // goes on with the keys from here; REQUIRES: with_snapshot
   bool may_begin = true;                        // false: kPrecondition if the keyspace has no feed
+  access::Client by = {};                       // for the audit stream, if the feed begins
 };
 
 // Begins the feed if the keyspace has none yet. Calls `done` now or later. kNotFound: there is no such keyspace.
@@ -32,7 +33,8 @@ void open_key_feed(const LoopServices& services, const std::string& keyspace, Fe
 
 // Begins the feed of a keyspace that has none, for clients that read the groups' feeds themselves. Calls `done` now or
 // later.
-void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, absl::AnyInvocable<void(const Status&)> done);
+void begin_feed(const LoopServices& services, api::KeyspaceRef keyspace, access::Client by,
+                absl::AnyInvocable<void(const Status&)> done);
 
 // Finds a version that includes every acknowledged write of a keyspace, whatever the clock of this node shows. Calls
 // `done` later.

@@ -69,7 +69,8 @@ void PacedKv::read(const api::ReadRequest& request, api::ReadDone done) {
   if (!counts || !gate_.is_watched()) return next_.read(request, std::move(done));
   if (get != nullptr && !get->keys.empty() && gate_.busy_keys().is_on())
     gate_.busy_keys().note(request.keyspace.id, get->keys.front(), loop_.now());
-  const Result<std::optional<MonoTime>> due = reserve(request.keyspace, 1, 0);
+  const Result<std::optional<MonoTime>> due =
+      reserve(request.keyspace, get != nullptr && !get->run.empty() ? get->run.size() : 1, 0);
   if (!due.ok())
     return loop_.post([done = std::move(done), status = due.status()]() mutable { done({.status = status}); });
   if (!*due) return next_.read(request, std::move(done));

@@ -71,11 +71,12 @@ def wait_for(what, condition, seconds=20.0):
         time.sleep(0.01)
 
 
-def http(method, port, path, body=None, timeout=5, tls=None):
+def http(method, port, path, body=None, timeout=5, tls=None, headers=None):
     """Returns (status, text) of a request; status 0 if there is no answer. `tls`: an ssl.SSLContext."""
     data = None if body is None else json.dumps(body).encode()
     scheme = "https" if tls else "http"
-    request = urllib.request.Request(f"{scheme}://127.0.0.1:{port}{path}", data=data, method=method)
+    request = urllib.request.Request(f"{scheme}://127.0.0.1:{port}{path}", data=data, method=method,
+                                     headers=headers or {})
     # Requests to this machine do not go through a proxy.
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
     try:

@@ -1,4 +1,5 @@
 """Goal: whatever changes or exports something leaves a line in the audit stream, and no line has a secret."""
+import base64
 import contextlib
 import json
 import socket
@@ -132,6 +133,12 @@ def test_acts_leave_lines_through_every_door_and_without_secrets():
         stream.find("DBSIZE", user="clerk", outcome="denied")
         assert "NoPermission" in error_of(connect(node, username="clerk", password="x").flushall)
         stream.find("FLUSHALL", user="clerk", outcome="denied")
+        as_clerk = {"Authorization": "Basic " + base64.b64encode(b"clerk:x").decode()}
+        assert http("POST", node.http, "/cluster/node/drain", {"node": 1}, headers=as_clerk)[0] == 403
+        stream.find("node/drain", user="clerk", outcome="denied")
+        with socket.create_connection(("127.0.0.1", node.http), 10) as watch:
+            watch.sendall(b"GET /watch?keyspace=other HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            stream.find("keyspace/feed", user="default", details="other", door="http", outcome="ok")
 
         client.keys("a\r\n\x1b[2Jaudit: forged")
         stream.find("KEYS", details="a\\x0")

@@ -8,10 +8,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import redis
 
-from cluster import Cluster, http, wait_for
+from cluster import ROOT, Cluster, free_ports, http, wait_for
 from gateway import Gateway
-from services import Etcd
-from test_tls import TlsCluster
+from services import Etcd, Service
+from test_tls import TlsCluster, fluxctl_speaks_tls
 
 
 def sample(port, name):
@@ -80,6 +80,39 @@ def test_an_etcd_that_demands_client_certificates():
                      "--etcd-key", f"{alice}/client.key"]
     with etcd, cluster:
         wait_for("the node's keys", lambda: len(etcd.keys()) == 2)
+
+
+class Prometheus(Service):
+    def __init__(self, settings):
+        super().__init__()
+        (self.port,) = free_ports(1)
+        (self.dir / "prometheus.yml").write_text("global: {scrape_interval: 1s}\n" + settings)
+
+    def command(self):
+        return ["prometheus", f"--config.file={self.dir}/prometheus.yml", f"--storage.tsdb.path={self.dir}/data",
+                f"--web.listen-address=127.0.0.1:{self.port}"]
+
+    def wait_ready(self):
+        self.wait_started("Prometheus", lambda: http("GET", self.port, "/-/ready")[0] == 200)
+
+
+def test_prometheus_scrapes_with_tls_and_a_login_as_the_manual_says():
+    with TlsCluster(1) as cluster, fluxctl_speaks_tls(cluster):
+        node, password = cluster.nodes[0], cluster.dir / "password"
+        password.write_text("a long password\n")
+        cluster.ctl("user", "create", "prometheus", "+info", "--new-password-file", password)
+        cluster.ctl("user", "change", "default", "off")
+        assert http("GET", node.http, "/metrics", tls=cluster.tls)[0] == 401
+        manual = (ROOT / "docs/operations/monitoring.md").read_text()
+        settings = re.search(r"```yaml\n(rule_files.*?)```", manual, re.S)[1]
+        for pattern, here in [("/usr/share/fluxkv/monitoring", ROOT / "deploy/prometheus"),
+                              ("/etc/prometheus/fluxkv-ca.crt", cluster.ca),
+                              ("/etc/prometheus/fluxkv-password", password),
+                              ("targets: .*", f'targets: ["127.0.0.1:{node.http}"]')]:
+            settings = re.sub(pattern, str(here), settings)
+        with Prometheus(settings) as prometheus:
+            wait_for("a sample", lambda: '"value"' in http(
+                "GET", prometheus.port, "/api/v1/query?query=fluxkv_disk_free_bytes")[1], 60)
 
 
 def test_traces_reach_a_collector_with_tls_and_a_token():

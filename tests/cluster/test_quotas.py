@@ -81,6 +81,22 @@ def test_the_count_of_keys_survives_a_move_a_restart_and_a_restore():
             assert why in cluster.ctl("quota", "set", *words, ok=False)
 
 
+def test_moves_drain_a_queue_but_make_only_so_many_keys():
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        client.rpush("queue", *range(100))
+        client.mset({"a": 1, "b": 1})
+        client.sadd("set", 1, 2)
+        cluster.ctl("quota", "set", "default", "--keys", "4")
+        wait_use(cluster, full=True)
+        for number in range(4):
+            assert client.lmove("queue", f"taken {number}")
+        wait_use(cluster, keys=8)
+        assert "quota of 4 keys" in error_of(client.lmove, "queue", "new")
+        assert "quota of 4 keys" in error_of(client.smove, "set", "new", 1)
+        assert client.lmove("queue", "taken 0") and client.execute_command("LMPOP", 2, "queue", "none", "LEFT")
+
+
 def test_a_cache_evicts_only_its_own_keys():
     for limit in ("--keys=500", "--bytes=550000"):
         with Cluster(3, flags=["--groups", "2"]) as cluster:
@@ -110,12 +126,18 @@ def test_requests_wait_for_their_rate_and_none_fails():
                 batch.incr(f"count {door.resp}")
             assert batch.execute() == list(range(1, 251))
 
+        def reads():
+            batch = connect(gateway).pipeline(False)
+            for number in range(250):
+                batch.get(f"none {number}")
+            assert batch.execute() == [None] * 250
+
         def over_http():
             assert {http("GET", node.http, "/kv/none")[0] for _ in range(250)} == {404}
 
         for work in (lambda: pipeline(node), over_http,
                      lambda: [stub.kv("Put", key=b"k", value=b"v") for _ in range(250)],
-                     lambda: pipeline(gateway)):
+                     lambda: pipeline(gateway), reads):
             began = time.monotonic()
             work()
             assert time.monotonic() - began > 1.4

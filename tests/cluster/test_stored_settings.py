@@ -1,9 +1,11 @@
 """Goal: the cluster keeps settings across restarts, names their sources, and stores none that a node refuses."""
 import resource
+import shutil
+import socket
 
 from cluster import Cluster, wait_for
 from test_admin import change_over_grpc, get
-from test_programs import connect
+from test_programs import connect, error_of
 from upgrade.fixtures import open_fixture
 
 
@@ -36,14 +38,14 @@ def test_a_flag_wins_over_the_node_the_cluster_and_the_file():
         name = "slowlog-max-len"
         assert "the flag wins" in cluster.ctl("setting", "set", name, "10")
         cluster.ctl("setting", "set", name, "11", "--node", "n1")
-        assert "after a restart" in cluster.ctl("setting", "set", "request-timeout", "7s")
+        assert "after a restart" in cluster.ctl("setting", "set", "heartbeat-interval", "7ms")
         files = [node.data / "settings" for node in cluster.nodes]
-        wait_for("the files", lambda: all(file.exists() and b"7s" in file.read_bytes() for file in files))
+        wait_for("the files", lambda: all(file.exists() and b"7ms" in file.read_bytes() for file in files))
         for _ in range(2):
             wait_values(cluster, name, "11 node", "10 cluster", "3 flag")
             assert [connect(node).config_get(name)[name] for node in cluster.nodes] == ["11", "10", "3"]
             restart(cluster)
-        wait_values(cluster, "request-timeout", *["7s cluster"] * 3)
+        wait_values(cluster, "heartbeat-interval", *["7ms cluster"] * 3)
         assert "differs" in cluster.ctl("setting", "list", name)
         change_over_grpc(cluster.nodes[1], setting_reset={"name": name})
         wait_values(cluster, name, "11 node", "2 file", "3 flag")
@@ -74,6 +76,7 @@ def test_a_value_that_a_node_cannot_take_harms_none():
                                  ("max-memory", "much", "max-memory"),
                                  ("max-memory", "4", "give a unit"), ("data-dir", "/", "belongs to a machine"),
                                  ("sentinel-name", "a\nb", "printable"), ("a\x1bb", "1", "a\\x1"),
+                                 ("rocksdb-cache", "1", "give a unit"), ("lost-after", "1ms", "less than 1s"),
                                  ("election-timeout", "160ms", "n3")]:
             assert why in (error := cluster.ctl("setting", "set", name, value, ok=False)), error
         assert not any(row["source"] == "cluster" for row in get(picky, "/cluster/settings")["settings"])
@@ -99,6 +102,64 @@ def test_a_reset_brings_back_as_many_clients_as_fit():
         wait_for("the limit", lambda: client.config_get("maxclients") == {"maxclients": "1"})
         cluster.ctl("setting", "reset", "max-clients")
         wait_for("the old limit", lambda: client.config_get("maxclients") == before)
+
+
+def test_live_settings_need_no_restart():
+    with Cluster(3, "rocksdb") as cluster:
+        node = cluster.follower()
+        client = connect(node)
+        for name, value in [("redis-version", "7.2.9"), ("log-format", "json"), ("rocksdb-cache", "9MiB"),
+                            ("request-timeout", "10m")]:
+            assert "from now on" in cluster.ctl("setting", "set", name, value)
+        wait_values(cluster, "request-timeout", *["10m cluster"] * 3)
+        assert client.info("server")["redis_version"] == "7.2.9"
+        client.flushall()
+        wait_for("a line of JSON", lambda: '"msg":"audit:' in node.log.read_text())
+
+        cluster.ctl("setting", "set", "request-timeout", "900ms")
+        wait_values(cluster, "request-timeout", *["900ms cluster"] * 3)
+        for other in cluster.nodes:
+            if other is not node:
+                other.kill()
+        assert "CLUSTERDOWN" in error_of(client.get, "k"), "the longer timeout would outlast that of the socket"
+
+
+def test_max_clients_reaches_all_doors():
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        connect(node).config_set("maxclients", 1)
+        for port in (node.wire, node.grpc):
+            with socket.create_connection(("127.0.0.1", port), 3), \
+                    socket.create_connection(("127.0.0.1", port), 3) as second:
+                assert second.recv(1) == b""
+
+
+def test_changes_that_the_cluster_has_lost_do_not_hide_later_ones():
+    """A power cut without fsync, or a recovery, may leave the files of a node newer than the controller's log."""
+    with Cluster(1) as cluster:
+        node, copy = cluster.nodes[0], cluster.dir / "copy"
+        cluster.ctl("setting", "set", "slowlog-max-len", "1")
+        node.terminate()
+        shutil.copytree(node.data, copy)
+        node.start()
+        cluster.wait_ready()
+        for count in "234":
+            cluster.ctl("setting", "set", "slowlog-max-len", count)
+            cluster.ctl("user", "create", "lost" + count, "on", "nopass")
+        wait_for("the file", lambda: b"lost4" in (node.data / "users").read_bytes())
+        node.terminate()
+        for name in ("settings", "users"):
+            shutil.copy(node.data / name, copy)
+        shutil.rmtree(node.data)
+        copy.rename(node.data)
+        node.start()
+        cluster.wait_ready()
+        wait_values(cluster, "slowlog-max-len", "1 cluster")
+        assert connect(node, decode_responses=True).acl_users() == ["default"]
+        cluster.ctl("setting", "set", "slowlog-max-len", "5")
+        cluster.ctl("user", "create", "kept", "on", "nopass")
+        wait_values(cluster, "slowlog-max-len", "5 cluster")
+        assert connect(node, decode_responses=True).acl_users() == ["default", "kept"]
 
 
 def test_no_stored_setting_changes_the_length_of_leases():

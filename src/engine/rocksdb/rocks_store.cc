@@ -122,9 +122,8 @@ class RocksStoreImpl final : public RocksStore, public LayerHost {
   }
 
   void limit_memory(uint64_t bytes) override {
-    const uint64_t cache_bytes = std::min(options_.block_cache_bytes, bytes);
-    budget_.set_limit(cache_bytes);
-    db_->GetDBOptions().write_buffer_manager->SetBufferSize(memtables_bytes(options_, cache_bytes));
+    budget_.set_limit(bytes);
+    db_->GetDBOptions().write_buffer_manager->SetBufferSize(memtables_bytes(options_, bytes));
   }
 
   uint64_t memory_used() const override {

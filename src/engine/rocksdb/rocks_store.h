@@ -70,7 +70,7 @@ class RocksStore {
   // and overwritten records sooner than RocksDB would.
   virtual void reclaim() = 0;
   virtual RocksStats stats() const = 0;
-  // Lets layers, cache and memtables use about this much, or what the options say if that is less.
+  // Lets layers, cache and memtables use about this much, in place of RocksOptions::block_cache_bytes.
   virtual void limit_memory(uint64_t bytes) = 0;
   // The memory of layers, caches, memtables and table readers.
   virtual uint64_t memory_used() const = 0;

@@ -144,7 +144,7 @@ void Controller::submit(const ctrl::Command& command, Submitted done) {
 void Controller::submit_and_see(const ctrl::Command& command, Submitted done) {
   propose(command, [this, alive = lifetime_.watch(), done = std::move(done)](ctrl::Outcome outcome, Index at) mutable {
     if (!*alive || !outcome.status.ok()) return done(std::move(outcome));
-    unseen_.emplace(at, Unseen{.until = loop_.now() + options_.request_timeout,
+    unseen_.emplace(at, Unseen{.until = loop_.now() + options_.request_timeout.get(),
                                .outcome = std::move(outcome),
                                .done = std::move(done)});
     answer_seen();

@@ -98,7 +98,7 @@ uint64_t ShardMover::begin_call(Job& job, GroupId asked) {
   job.asked = asked;
   job.call = ++calls_;
   job.called_at = host_.loop().now();
-  job.call_until = job.called_at + host_.control_options().request_timeout;
+  job.call_until = job.called_at + host_.control_options().request_timeout.get();
   return job.call;
 }
 

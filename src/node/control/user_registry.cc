@@ -45,6 +45,14 @@ void UserRegistry::set_cluster_state(const ClusterState& cluster_state) {
   publish(cluster_state.users, default_rules_);
 }
 
+void UserRegistry::replace_by(const ClusterState& cluster_state) {
+  const std::lock_guard lock(mutex_);
+  if (stored_ == nullptr || *stored_ == *cluster_state.users) return;
+  log::warn("this node knows changes of users that the cluster has lost -> it takes the users of the cluster");
+  save(*cluster_state.users);
+  publish(cluster_state.users, default_rules_);
+}
+
 void UserRegistry::publish(std::shared_ptr<const api::Users> stored, std::string_view default_rules) {
   auto users = std::make_shared<api::Users>(stored != nullptr ? *stored : api::Users());
   users->records.emplace(api::kDefaultUser, api::UserRecord{.rules = std::string(default_rules)});

@@ -29,12 +29,16 @@ class UserRegistry final : public api::UserSource {
   // has joined a running cluster, and has no file, lets in nobody until it has applied its own announcement, and so
   // everything before it.
   Status open(std::string default_rules, const Identity& identity);
+  // Ignores users that are no newer than the present ones.
   void set_cluster_state(const ClusterState& cluster_state);
+  // Also takes older users. REQUIRES: the state has all that was committed before this process began.
+  void replace_by(const ClusterState& cluster_state);
+  // Whether any user was ever changed, as far as this node knows.
+  bool has_stored_users() const { return users()->revision != 0; }
 
   uint64_t version() const override { return version_.load(std::memory_order_acquire); }
   std::shared_ptr<const api::Users> users() const override;
-  // Whether this node lets in nobody, because it has just joined the cluster.
-  bool is_joining() const;
+  bool is_joining() const override;
 
  private:
   void publish(std::shared_ptr<const api::Users> stored, std::string_view default_rules);

@@ -6,7 +6,7 @@ flux_library(node_replica
     evictor.cc key_uses.cc victim_search.cc
     script_stage.cc script_stage_locks.cc coordinator.cc lock_queue.cc resolver.cc txn_batch.cc
     quota_account.cc quota_guard.cc
-  DEPS node_storage raft wal engine kv api env base)
+  DEPS node_storage raft wal engine kv types api env base)
 
 flux_test(node_replica
   SOURCES evictor_test.cc grouping_test.cc queues_test.cc requests_test.cc work_estimate_test.cc

@@ -44,7 +44,7 @@ Status why_late(const TxnJob& job) {
 }  // namespace
 
 MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options) {
-  return waiter.deadline - options.request_timeout / 10;
+  return waiter.deadline - options.request_timeout.get() / 10;
 }
 
 Status locked_for_too_long() {
@@ -272,7 +272,8 @@ void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
   const ReplicaOptions& options = host_.replica_options();
   limits.is_on_thread = true;
   limits.steps_max = options.script_steps_max;
-  const MonoTime until = batch.jobs.front().write.waiter.deadline - options.request_timeout / 5;  // time for the commit
+  const MonoTime until =
+      batch.jobs.front().write.waiter.deadline - options.request_timeout.get() / 5;  // time for the commit
   const auto ran = std::make_shared<TxnRun>();
   auto task = [ran, limits, until, work = batch.work(), &loop = host_.loop(), &engine = replica_.engine(),
                make_engine = host_.scripting().make_engine]() mutable {
@@ -390,7 +391,7 @@ std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& i
   ++counts_.batches;
   for (const Decided& each : decided) ++(each.logged.has_failed ? counts_.failed : counts_.committed);
   // Waiting in a queue that moves is no fault.
-  const MonoTime deadline = host_.loop().now() + host_.replica_options().request_timeout;
+  const MonoTime deadline = host_.loop().now() + host_.replica_options().request_timeout.get();
   const uint64_t served = decided.front().write.waiter.number;
   for (TxnJob& job : queue_) {
     WriteWaiter& waiter = job.write.waiter;

@@ -6,6 +6,7 @@
 
 #include "api/kv_service.h"
 #include "api/limits.h"
+#include "base/published.h"
 #include "base/types.h"
 
 namespace flux::node {
@@ -35,7 +36,7 @@ struct ReplicaOptions {
   size_t appends_under_way_max = 128;
 
   // How long a request waits for a leader or an answer.
-  Micros request_timeout = Millis(5000);
+  Live<Micros> request_timeout = Millis(5000);
   // Entries kept behind a snapshot, so that a follower that is a little late needs no snapshot.
   uint64_t log_entries_kept = 10'000;
 

@@ -4,6 +4,7 @@
 
 #include "api/command_scope.h"
 #include "api/request_codec.h"
+#include "types/table.h"
 
 namespace flux::node {
 namespace {
@@ -13,6 +14,13 @@ Status quota_reached(const QuotaAccount& account, uint64_t limit, std::string_vi
           fmt::format("keyspace {0} has reached its quota of {1} {2}; delete keys, or raise it with 'fluxctl quota set "
                       "{0} --{2} N'",
                       account.name, limit, unit)};
+}
+
+// Such as LMOVE and SMOVE. REQUIRES: the command does not grow.
+bool is_move(const api::Command& command) {
+  const auto* const operation = std::get_if<api::Operation>(&command);
+  const types::Row* const row = operation != nullptr ? types::find_row(operation->number) : nullptr;
+  return row != nullptr && row->keys.last == types::kTwoKeys.last;
 }
 
 }  // namespace
@@ -64,11 +72,13 @@ Status check_quotas(const QuotaAccounts& accounts, api::KeyspaceRef keyspace, st
     if (!account.lacks_bytes() && !account.lacks_keys()) continue;
     const auto* const copy = std::get_if<api::Copy>(&command);
     const bool renames = copy != nullptr && copy->remove_source && target == cursor.present();
-    if (renames || api::erases_only({&command, 1}) || std::holds_alternative<api::Load>(command)) continue;
+    const bool grows = !api::erases_only({&command, 1});
+    if (renames || std::holds_alternative<api::Load>(command)) continue;
+    if (!grows && !(is_move(command) && account.lacks_keys_for_moves())) continue;
     const api::CommandScope scope = api::scope_of(command);
-    for (const api::KeyAccess& each : scope.keys().subspan(copy != nullptr ? 1 : 0)) {
+    for (const api::KeyAccess& each : scope.keys().subspan(copy != nullptr || !grows ? 1 : 0)) {
       if (each.access != api::Access::kWrite) continue;
-      if (account.lacks_bytes()) return quota_reached(account, account.quota.bytes, "bytes");
+      if (grows && account.lacks_bytes()) return quota_reached(account, account.quota.bytes, "bytes");
       if (!exists(target, each.key)) return quota_reached(account, account.quota.keys, "keys");
     }
   }

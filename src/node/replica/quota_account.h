@@ -52,6 +52,8 @@ class QuotaAccount {
 
   bool lacks_bytes() const { return lacks(bytes_, quota.bytes, kCacheLead.bytes); }
   bool lacks_keys() const { return lacks(keys_, quota.keys, kCacheLead.keys); }
+  // Moves such as LMOVE may make new keys in a full keyspace, so that its queues drain. But that has an end.
+  bool lacks_keys_for_moves() const { return lacks_keys() && keys_ / 2 >= quota.keys; }
   SpaceUse cap() const;
   api::QuotaUse describe() const;
 

@@ -452,7 +452,7 @@ void ReadPath::move_clock(const kv::ShardCommand& command) {
 // still, so from time to time the group gets an entry that only moves its clock on.
 void ReadPath::end_feed_wait(WaitingRead read) {
   read.stop_waiting_for_changes();
-  read.deadline = host_.loop().now() + host_.replica_options().request_timeout;
+  read.deadline = host_.loop().now() + host_.replica_options().request_timeout.get();
   // The log is ahead after a leader with a fast clock. Then the entry shows readers that the group is alive.
   const auto [earlier, later] = std::minmax({host_.wall_now(), state_machine_.clock()});
   if (later.value() - earlier.value() > kFeedClockAge && host_.loop().now() >= move_clock_not_before_) {
@@ -480,7 +480,8 @@ void ReadPath::serve_under_locks(WaitingRead read, Version met_at) {
     if (!read.awaits() && (is_joint || met.has_due_key)) return read_as_program(std::move(read));
     if (get == nullptr && met.oldest > met_at && has_due_locked_key(state_machine_, request.keyspace, host_.wall_now()))
       met_at = state_machine_.last_version();
-    if (met.oldest <= met_at && read.deadline <= host_.loop().now() + host_.replica_options().request_timeout / 10) {
+    if (met.oldest <= met_at &&
+        read.deadline <= host_.loop().now() + host_.replica_options().request_timeout.get() / 10) {
       read.slot.free();
       return read.done({.status = locked_for_too_long()});
     }

@@ -102,7 +102,7 @@ Status Replica::start(NodeId self, const raft::Membership& founding, bool promis
 // --- Inputs ----------------------------------------------------------------------------------------------------------
 
 void Replica::read(const api::ReadRequest& request, api::ReadDone done) {
-  const MonoTime limit = host_.loop().now() + host_.replica_options().request_timeout;
+  const MonoTime limit = host_.loop().now() + host_.replica_options().request_timeout.get();
   reads_.submit(WaitingRead(request, std::move(done), std::min(request.deadline, limit)));
 }
 
@@ -156,7 +156,7 @@ void Replica::offer(OfferedSnapshot snapshot) {
 
 void Replica::expire_requests(MonoTime now) {
   if (context_.has_paused_entry) {
-    const MonoTime earliest = now + host_.replica_options().request_timeout / kGraceShare;
+    const MonoTime earliest = now + host_.replica_options().request_timeout.get() / kGraceShare;
     writes_.put_off_deadlines(earliest);
     reads_.put_off_deadlines(earliest);
   }

@@ -310,7 +310,7 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
   const ScriptRun limits{.loop = host_.loop(),
                          .stamp = batch.stamp,
                          .stamped = batch.began,
-                         .until = waiter.deadline - options.request_timeout / 5,  // leaves time for the commit
+                         .until = waiter.deadline - options.request_timeout.get() / 5,  // leaves time for the commit
                          .steps = options.script_steps_max,
                          .is_out_of_memory = !coordinator_.may_grow(),
                          .is_killed = &running_->is_killed};

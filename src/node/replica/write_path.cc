@@ -130,7 +130,7 @@ void WritePath::write(const api::WriteRequest& request, api::WriteDone done, con
   }
   WriteWaiter waiter{
       .done = std::move(done),
-      .deadline = std::min(request.deadline, host_.loop().now() + host_.replica_options().request_timeout),
+      .deadline = std::min(request.deadline, host_.loop().now() + host_.replica_options().request_timeout.get()),
       .may_reroute = !is_about_the_group(request.commands),
       .order = order};
   begin(waiter);
@@ -471,7 +471,7 @@ void WritePath::propose_eviction(const kv::ShardCommand& command, absl::AnyInvoc
   eviction_number_ = replica_.next_ticket();
   if (!may_pass) return write({.commands = commands}, std::move(answered));
   eviction.waiter = {.done = std::move(answered),
-                     .deadline = host_.loop().now() + host_.replica_options().request_timeout,
+                     .deadline = host_.loop().now() + host_.replica_options().request_timeout.get(),
                      .may_reroute = false};
   begin(eviction.waiter);
   queue_.gather_alone_first(std::move(eviction));

@@ -28,7 +28,7 @@ void WritePath::on_proposal_result(raft::ProposalResult& result) {
     std::vector<WriteWaiter> waiters;
     waiters.push_back(
         {.done = [done = std::move(change.mapped())](const api::WriteReply& reply) mutable { done(reply.status); },
-         .deadline = host_.loop().now() + host_.replica_options().request_timeout,
+         .deadline = host_.loop().now() + host_.replica_options().request_timeout.get(),
          .slot = replica_.take_slot()});
     return fail_unknown(queue_.appended().add(result.id, {.data = {}, .waiters = std::move(waiters)}));
   }
@@ -211,7 +211,7 @@ void WritePath::on_installed(EntryId last) {
 }
 
 void WritePath::fail_late_unproposed(MonoTime now, const Status& no_leader) {
-  queue_.extend_deadlines(now + host_.replica_options().request_timeout);
+  queue_.extend_deadlines(now + host_.replica_options().request_timeout.get());
   fail(queue_.take_late_pending(now), no_leader);
   scripts_.retry_locked();
   if (queue_.has_deferred()) retry_deferred();

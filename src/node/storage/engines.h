@@ -1,6 +1,7 @@
 // The engines of a node's replicas. In memory each replica has its own; with RocksDB all of them share one store.
 #pragma once
 
+#include <algorithm>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -23,9 +24,9 @@ class Engines {
   Result<std::unique_ptr<engine::Engine>> make(GroupId group);
   // Deletes the data of a group from the disk. REQUIRES: its engine is destroyed.
   Status remove(GroupId group);
-  // Sizes the caches for a process that may use this much memory; 0: no limit. Thread-safe.
-  void fit_into(uint64_t memory_bytes_max) {
-    if (rocks_) rocks_->limit_memory(memory_bytes_max == 0 ? UINT64_MAX : memory_bytes_max / 3);
+  // Gives the caches `cache_bytes`, or less if the process may use only `memory_bytes_max`; 0: no limit. Thread-safe.
+  void fit_into(uint64_t memory_bytes_max, uint64_t cache_bytes) {
+    if (rocks_) rocks_->limit_memory(memory_bytes_max == 0 ? cache_bytes : std::min(cache_bytes, memory_bytes_max / 3));
   }
   // Null: the engines are in memory.
   engine::RocksStore* rocks() { return rocks_.get(); }

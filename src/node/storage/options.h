@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/cluster_version.h"
+#include "base/published.h"
 #include "base/types.h"
 #include "env/net.h"
 
@@ -44,7 +45,7 @@ struct StorageOptions {
   uint32_t wal_spare_segments = 2;
   uint32_t wal_segments_max = 24;
   bool wal_prefill = true;
-  uint64_t rocksdb_cache_bytes = 256_MiB;
+  Live<uint64_t> rocksdb_cache_bytes = 256_MiB;
   uint64_t rocksdb_write_buffer_bytes = 128_MiB;
 };
 

@@ -148,7 +148,7 @@ class BackupService final : public UpkeepService {
     if (node == parts_.shared.identity.node) return answer(call, std::move(done));
     const bool gets_data = std::holds_alternative<api::ReadLog>(call) || std::holds_alternative<api::ReadBase>(call);
     const PeerMessage type = gets_data ? PeerMessage::kBackupData : PeerMessage::kBackup;
-    call_peer(parts_, node, type, write_fields(call), timeout.value_or(parts_.shared.options.request_timeout),
+    call_peer(parts_, node, type, write_fields(call), timeout.value_or(parts_.shared.options.request_timeout.get()),
               std::move(done));
   }
 

@@ -135,9 +135,10 @@ class RestoreService final : public UpkeepService {
     for (const auto& [id, group] : state.config().groups) {
       if (!group.alive()) continue;
       const api::Command command = api::ShardChange{.bytes = epoch};
-      WaitingWrite write{.waiter = {.done = [one_done](const api::WriteReply& reply) { one_done(first_error(reply)); },
-                                    .deadline = parts_.home().loop().now() + parts_.shared.options.request_timeout,
-                                    .bound = id}};
+      WaitingWrite write{
+          .waiter = {.done = [one_done](const api::WriteReply& reply) { one_done(first_error(reply)); },
+                     .deadline = parts_.home().loop().now() + parts_.shared.options.request_timeout.get(),
+                     .bound = id}};
       ++waiting->groups;
       const Status encoded = api::append_request(write.request, {.commands = {&command, 1}});
       encoded.ok() ? parts_.router.send(id, std::move(write)) : one_done(encoded);

@@ -169,7 +169,7 @@ class Service final : public UpkeepService {
 
   void send(NodeId node, const Call& call, api::CallDone done) {
     if (node == self_) return on_peer_call(self_, write_fields(call), std::move(done));
-    const Micros timeout = parts_.shared.options.request_timeout + Millis(1'000);
+    const Micros timeout = parts_.shared.options.request_timeout.get() + Millis(1'000);
     call_peer(parts_, node, PeerMessage::kScrub, write_fields(call), timeout, std::move(done));
   }
 

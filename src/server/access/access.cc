@@ -52,6 +52,10 @@ std::shared_ptr<const UserTable> Access::table() {
   return table_;
 }
 
+Status Access::users_unknown() {
+  return {ErrorCode::kUnavailable, "this node has just joined, and does not know the users yet; try again"};
+}
+
 // --- Logins ----------------------------------------------------------------------------------------------------------
 
 // A login that has succeeded is recognized only from the same network. Otherwise others could guess without a delay.
@@ -116,6 +120,7 @@ void Access::check(std::shared_ptr<Login> login) {
     loop.call_after(kChangePause, [this, login = std::move(login)]() mutable { check(std::move(login)); });
     return;
   }
+  if (is_joining()) return answer(*login, users_unknown());
   const Credentials& given = login->credentials;
   const bool is_token = given.user.empty();
   login->account = is_token ? users->find_token(sha256_hex(given.secret)) : users->find(given.user);

@@ -44,6 +44,9 @@ class Access {
   uint64_t version() const { return source_.version(); }
   // The newest users. Compiles them if they have changed.
   std::shared_ptr<const UserTable> table();
+  // A node that joins its cluster answers with users_unknown(), so that no client concludes that it lacks a login.
+  bool is_joining() const { return source_.is_joining(); }
+  static Status users_unknown();
 
   // Checks who a client is. The answer may come inside the call, or later on `loop`. kUnauthenticated: the secret is
   // wrong, or the user does not exist or is off; nothing tells which. kOverloaded: too many logins wait. `way`: "AUTH",

@@ -89,9 +89,15 @@ void Principal::log_in(Credentials credentials, Client client, std::string_view 
                   });
 }
 
-Status Principal::check(const acl::Use& use) {
+Status Principal::refusal_of_stranger() {
+  // The node may have learnt the users since the caller has looked.
+  const bool is_early = access_ != nullptr && (access_->is_joining() || account() != nullptr);
+  return is_early ? Access::users_unknown() : Status(ErrorCode::kUnauthenticated, "log in first");
+}
+
+Status Principal::check(const acl::Use& use, std::string_view action) {
   const AccountPtr& user = account();
-  if (user == nullptr) return {ErrorCode::kUnauthenticated, "log in first"};
+  if (user == nullptr) return refusal_of_stranger();
   const acl::Decision decision = user->user.check(use);
   if (decision.ok()) return {};
   const std::string_view command = acl::commands()[use.command].name;
@@ -103,7 +109,7 @@ Status Principal::check(const acl::Use& use) {
                            .client = details(),
                            .when = loop_->now()});
   }
-  if (!is_only_trying_) audit_refusal(command);
+  if (!is_only_trying_) audit_refusal(command, action);
   if (proof_ == Proof::kNone) return {ErrorCode::kUnauthenticated, "log in first: this needs more rights"};
   return {ErrorCode::kPermissionDenied,
           is_key ? fmt::format("the user '{}' may not use this key with '{}'", api::key_text(name_), command)
@@ -115,9 +121,9 @@ AuditLine Principal::audit(std::string action, std::string details, Repeats repe
   return {log, loop_->wall_now(), {name_, address_, {}, door_}, std::move(action), std::move(details), repeats};
 }
 
-void Principal::audit_refusal(std::string_view command) const {
+void Principal::audit_refusal(std::string_view command, std::string_view action) const {
   if (command == "flux.forward") return;  // fluxctl tries it unasked
-  audit(action_of(command), {}, Repeats::kCountedRefusals).end_as("denied");
+  audit(action.empty() ? action_of(command) : std::string(action), {}, Repeats::kCountedRefusals).end_as("denied");
 }
 
 bool Principal::passes(absl::FunctionRef<Status()> checks) {
@@ -130,7 +136,8 @@ bool Principal::passes(absl::FunctionRef<Status()> checks) {
 Status Principal::check_session() {
   const AccountPtr& user = account();
   if (user != nullptr && user->user.may_write()) return {};
-  if (user == nullptr || proof_ == Proof::kNone) return {ErrorCode::kUnauthenticated, "log in first"};
+  if (user == nullptr) return refusal_of_stranger();
+  if (proof_ == Proof::kNone) return {ErrorCode::kUnauthenticated, "log in first"};
   return {ErrorCode::kPermissionDenied, "sessions are for users who may write"};
 }
 

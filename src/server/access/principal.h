@@ -35,7 +35,8 @@ class Principal {
   Client client() const { return {.user = name_, .address = address_, .details = details(), .door = door_}; }
   // Begins a line of the audit stream about an act of this client.
   AuditLine audit(std::string action, std::string details = {}, Repeats repeats = Repeats::kRecorded) const;
-  void audit_refusal(std::string_view command) const;
+  // `action`: what the client has asked for, if the command is only the right for that.
+  void audit_refusal(std::string_view command, std::string_view action = {}) const;
 
   // The name in the client's certificate. Until he logs in, he is the user of this name, if there is one who is on;
   // otherwise he is the default user, as without a certificate.
@@ -55,7 +56,9 @@ class Principal {
   bool has_users() const { return access_ != nullptr || proxy_ != nullptr; }
 
   // Whether the user may do it: kUnauthenticated if he must log in for it, kPermissionDenied if that would not help.
-  Status check(const acl::Use& use);
+  Status check(const acl::Use& use, std::string_view action = {});
+  // The error for a client without an account: kUnauthenticated, or Access::users_unknown().
+  Status refusal_of_stranger();
   // The same for sessions, which only serve writes: the user must be allowed to write something.
   Status check_session();
   // Returns whether `checks`, which call check(), succeed. Their refusals stay out of the log of refusals.

@@ -75,9 +75,11 @@ bool may_look(const CallPtr& call) {
   static const acl::CommandId kInfo = acl::find_command("info");
   return may(*call, {.command = kInfo});
 }
-bool may_change(const CallPtr& call) {
+bool may_change(const CallPtr& call, std::string_view action) {
   static const acl::CommandId kCluster = acl::find_command("flux.cluster");
-  return may(*call, {.command = kCluster});
+  const Status status = context_of(*call).principal->check({.command = kCluster}, action);
+  if (!status.ok()) fail(*call, status);
+  return status.ok();
 }
 
 void get_configuration(ConfigNum num, const LoopServices& services, const CallPtr& call) {
@@ -119,7 +121,7 @@ Result<std::string> body_of(const Message& message, const admin::Change& row) {
 
 void change(const admin::Change& row, const Message& message, ConfigNum expected, const LoopServices& services,
             const CallPtr& call) {
-  if (!may_change(call)) return;
+  if (!may_change(call, row.path)) return;
   const Result<std::string> body = body_of(message, row);
   Result<api::ClusterChange> change = body.ok() ? admin::parse_change(row, *body) : body.status();
   if (!change.ok()) return fail(*call, change.status());
@@ -156,7 +158,7 @@ void move(const proto::MoveShard& request, const LoopServices& services, const C
 }
 
 void transfer_leader(const proto::TransferLeaderRequest& request, const LoopServices& services, const CallPtr& call) {
-  if (!may_change(call)) return;
+  if (!may_change(call, "leader/transfer")) return;
   const admin::TransferLeader wanted{GroupId(request.group()), NodeId(request.target())};
   access::AuditLine line = context_of(*call).principal->audit("leader/transfer", serialize(admin::to_json(wanted)));
   services.admin->transfer_leader(wanted.group, wanted.target,

@@ -113,6 +113,7 @@ class Door final : public rpc::Server {
   env::Address local() const override { return server_->local(); }
   void drain(env::Task done) override { server_->drain(std::move(done)); }
   rpc::ServerStats stats() const override { return server_->stats(); }
+  void set_connections_max(size_t count) override { server_->set_connections_max(count); }
 
  private:
   const std::vector<LoopServices> services_;

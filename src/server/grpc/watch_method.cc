@@ -124,8 +124,11 @@ void watch_keys(const proto::WatchRequest& request, const LoopServices& services
   call->when_cancelled([kept = std::shared_ptr<Watch>(watch)]() mutable { kept.reset(); });
   const std::string name = request.keyspace().empty() ? std::string(api::kDefaultKeyspaceName) : request.keyspace();
   const std::optional<Version> after = request.has_after() ? std::optional(Version(request.after())) : std::nullopt;
-  const FeedPlace place{
-      .keyspace = name, .after = after, .with_snapshot = request.snapshot(), .prefix = request.prefix()};
+  const FeedPlace place{.keyspace = name,
+                        .after = after,
+                        .with_snapshot = request.snapshot(),
+                        .prefix = request.prefix(),
+                        .by = context_of(*call).principal->client()};
   open_feed(services, place, [watch](Result<std::unique_ptr<api::FeedStream>> stream) {
     if (!stream.ok()) return fail(*watch->call, stream.status());
     watch->stream = std::move(stream).value();

@@ -294,7 +294,8 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     loop_.cancel(timeout_);
     is_http_1_0_ = message.version() < 11;
     Request& request = request_;
-    if (request.method == "POST" || (operation_ != nullptr && operation_->command == kAnyUser)) {
+    const bool may_change = request.method == "POST" || request.path == "/watch";
+    if (may_change || (operation_ != nullptr && operation_->command == kAnyUser)) {
       request.client = principal_.client();
       request.principal = &principal_;
     }

@@ -42,7 +42,7 @@ struct Request {
   boost::beast::http::fields headers;
   std::string body;
   std::optional<TraceContext> trace;
-  access::Client client;  // who sends it; only for POST, which may change the cluster, and for kAnyUser
+  access::Client client;  // who sends it; only for POST and /watch, which may change the cluster, and for kAnyUser
   access::Principal* principal = nullptr;  // for the same requests; valid as long as their Respond
   bool is_from_own_page = false;           // see browser_guard.h
   bool is_long = false;                    // see long_request.h

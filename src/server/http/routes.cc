@@ -369,11 +369,14 @@ Response refuse_page() {
   return response;
 }
 
+std::string_view action_at(std::string_view path) {
+  return path.substr(path.starts_with("/cluster/") ? std::strlen("/cluster/") : 1);
+}
+
 // Notes who has asked for a change of the cluster, and how it ended.
 Respond audit_change(const Request& request, Respond respond) {
   if (request.principal == nullptr) return respond;
-  const std::string action = request.path.substr(request.path.starts_with("/cluster/") ? std::strlen("/cluster/") : 1);
-  return [line = request.principal->audit(action), body = request.body,
+  return [line = request.principal->audit(std::string(action_at(request.path))), body = request.body,
           respond = std::move(respond)](Response response) mutable {
     end_change(line, body, response.error.value_or(Status()));
     respond(std::move(response));
@@ -425,7 +428,7 @@ const Operation* find_operation(const Operations& operations, const Request& req
 Status check_rights(const Operation* operation, const Request& request, access::Principal& principal) {
   if (operation != nullptr && operation->command.empty()) return {};
   const access::AccountPtr& account = principal.account();
-  if (account == nullptr) return {ErrorCode::kUnauthenticated, "log in first"};
+  if (account == nullptr) return principal.refusal_of_stranger();
   if (operation == nullptr || operation->command == kAnyUser || account->user.may_everything()) return {};
   // route() judges such a request when it has the body.
   if (operation->serves_export != nullptr && account->user.may({.command = acl::find_command("flux.backup")}))
@@ -458,7 +461,7 @@ Status check_rights(const Operation* operation, const Request& request, access::
   if (request.key && request.query.contains("at")) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("flux.watch"), .keys = use.keys}));
   }
-  return principal.check(use);
+  return principal.check(use, operation->command == kAdministration ? action_at(operation->path) : "");
 }
 
 void route(const Operations& operations, const Request& request, const LoopServices& services,

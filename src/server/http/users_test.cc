@@ -122,5 +122,12 @@ TEST_F(HttpUsersTest, tokens_and_what_is_neither) {
   EXPECT_THAT(ask(request("GET /kv/a", "X-Flux-User: root\r\n")), StartsWith("HTTP/1.1 401"));
 }
 
+TEST_F(HttpUsersTest, a_node_that_joins_is_unavailable) {
+  users.joins = true;
+  EXPECT_EQ(status("", "GET /kv/app:1"), "503");
+  users.joins = false;
+  EXPECT_EQ(status("", "GET /kv/app:1"), "401");
+}
+
 }  // namespace
 }  // namespace flux::server::http

@@ -128,6 +128,8 @@ static void cmd_hello(Session& session, Arguments arguments) {
     }
   }
   if (!credentials && session.principal().account() == nullptr) {
+    if (const Status refusal = session.principal().refusal_of_stranger(); refusal.code() == ErrorCode::kUnavailable)
+      return session.reply_error("LOADING " + refusal.message());
     return session.reply_error(
         "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> "
         "option can be used to authenticate the client and select the RESP protocol version at the same time");

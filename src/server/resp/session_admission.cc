@@ -86,7 +86,9 @@ bool check_rights(Session& session, Arguments arguments) {
   const acl::Command& rule = acl::commands()[use.command];
   if (rule.is_free) return true;
   if (account == nullptr) {
-    session.reply_error("NOAUTH Authentication required.");
+    const Status refusal = session.principal().refusal_of_stranger();
+    session.reply_error(refusal.code() == ErrorCode::kUnauthenticated ? "NOAUTH Authentication required."
+                                                                      : "LOADING " + refusal.message());
     return false;
   }
   const acl::Decision decision = account->user.check(use);

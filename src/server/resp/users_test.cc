@@ -52,6 +52,17 @@ TEST_F(UsersTest, a_pipeline_waits_for_the_login_before_it) {
   EXPECT_THAT(ask("HELLO 3 AUTH alice secret\r\nRESET\r\nCLIENT INFO\r\n"), HasSubstr("user=default"));
 }
 
+TEST_F(UsersTest, a_node_that_joins_asks_for_patience_and_not_for_a_login) {
+  users.set("default", std::string(api::kClosedRules));
+  users.joins = true;
+  for (const char* request : {"PING\r\n", "HELLO 3\r\n"}) EXPECT_THAT(ask(request), StartsWith("-LOADING "));
+  EXPECT_THAT(ask("AUTH bob secret\r\n"), HasSubstr("does not know the users yet"));
+  users.joins = false;
+  EXPECT_EQ(ask("PING\r\n"), kNoAuth);
+  users.set("default", std::string(api::kOpenRules));
+  EXPECT_EQ(ask("PING\r\n"), "+PONG\r\n");
+}
+
 TEST_F(UsersTest, keys_are_judged_by_what_happens_to_them) {
   const std::string denied = "-NOPERM this user has no permissions to access one of the keys used as arguments\r\n";
   ask("AUTH alice secret\r\n");

@@ -6,13 +6,15 @@
 #include <utility>
 #include <vector>
 
+#include "base/published.h"
 #include "base/text.h"
 
 namespace flux::server::resp {
 namespace {
 
-std::string& chosen_redis_version() {
-  static std::string version(kRedisVersion);
+// Empty: kRedisVersion.
+Published<std::string>& chosen_redis_version() {
+  static Published<std::string> version;
   return version;
 }
 
@@ -28,11 +30,11 @@ Status check_redis_version(std::string_view version) {
   return invalid_argument("a version has three numbers with dots between them, such as 7.0.15");
 }
 
-// The nodes of one process have the same setting, and one of them may run already.
-void set_redis_version(std::string version) {
-  if (version != redis_version()) chosen_redis_version() = std::move(version);
-}
+void set_redis_version(std::string version) { chosen_redis_version().set(std::move(version)); }
 
-std::string_view redis_version() { return chosen_redis_version(); }
+std::string redis_version() {
+  const std::shared_ptr<const std::string> chosen = chosen_redis_version().get();
+  return chosen->empty() ? std::string(kRedisVersion) : *chosen;
+}
 
 }  // namespace flux::server::resp

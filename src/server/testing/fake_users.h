@@ -24,6 +24,9 @@ class FakeUsers final : public api::UserSource {
   }
   uint64_t version() const override { return users_->revision; }
   std::shared_ptr<const api::Users> users() const override { return users_; }
+  bool is_joining() const override { return joins; }
+
+  bool joins = false;
 
   // Empty rules remove the user.
   void set(const std::string& name, const std::string& rules) {

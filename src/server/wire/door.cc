@@ -96,6 +96,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
 
   env::Address local() const override { return acceptor_->local(); }
   void stop_accepting() override { acceptor_->stop_accepting(); }
+  void set_connections_max(size_t count) override { acceptor_->set_connections_max(count); }
   DoorStats stats() const override {
     DoorStats sum{.connections = acceptor_->connections()};
     for (const auto& [loop, counted] : per_loop_) {
@@ -139,6 +140,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                     fmt::format("the client expects cluster {:016x}, but this is cluster {:016x}",
                                 theirs.cluster.value(), options_.self.cluster.value()));
     }
+    if (access_ != nullptr && access_->is_joining()) return access::Access::users_unknown();
     net::Hello ours = options_.self;
     ours.recovery = map_.recovery();
     return ours;
@@ -462,7 +464,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       if (!usable.ok()) return answer_read(here, call, {.status = usable});
     }
     if (begins_feed(here, request)) {
-      return begin_feed(here.services, request.keyspace,
+      return begin_feed(here.services, request.keyspace, login->principal.client(),
                         [this, &here, call = std::move(call), read = *asked](const Status& status) mutable {
                           if (!status.ok()) return answer_read(here, call, {.status = status});
                           pass_on(here, std::move(call), read.view(here.keys));

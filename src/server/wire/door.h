@@ -48,6 +48,8 @@ class Door {
   virtual void stop_accepting() = 0;
   // Sums over all loops, slightly delayed. Any thread.
   virtual DoorStats stats() const = 0;
+  // Replaces the option. Any thread.
+  virtual void set_connections_max(size_t count) = 0;
 };
 
 }  // namespace flux::server::wire

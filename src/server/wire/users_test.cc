@@ -321,5 +321,16 @@ TEST_F(WireUsersTest, who_does_not_log_in_may_not_stay) {
   EXPECT_TRUE(wire->closed());
 }
 
+TEST_F(WireUsersTest, a_node_that_joins_takes_no_connection) {
+  for (const bool joins : {true, false}) {
+    users.joins = joins;
+    wire = network.dial();
+    wire->give(
+        net::testing::framed(net::kHelloType, 0, net::encode_hello({.name = "c", .peer_address = {}, .starts = {}})));
+    loop.settle();
+    EXPECT_EQ(wire->take().find("does not know the users yet") != std::string::npos, joins);
+  }
+}
+
 }  // namespace
 }  // namespace flux::server::wire
