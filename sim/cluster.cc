@@ -235,6 +235,9 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
   host.ending = false;
   const std::vector<SimLoop*> all = loops(i);
   for (SimLoop* const loop : all) loop->step_time = knobs_.step_time;
+  host.settings.reset();
+  decltype(node::World::on_settings) on_settings;
+  if (knobs_.has_settings) on_settings = [&host](NodeId, const api::StoredSettings& stored) { host.settings = stored; };
   Result<std::unique_ptr<node::Node>> node = node::Node::start(
       {.fs = *host.fs,
        .network = network_,
@@ -264,7 +267,8 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .on_door_call =
            [&host](NodeId from, std::string request, api::CallDone done) {
              host.doors->resp().on_call(from, std::move(request), std::move(done));
-           }},
+           },
+       .on_settings = std::move(on_settings)},
       options_of(i), ticket);
   if (!node.ok()) return failed(i, node.status().with("the node does not start"));
   host.node = std::move(node).value();

@@ -37,6 +37,7 @@ struct Knobs {
   size_t regions = 0;          // the hosts are in them in turn
   bool has_all_doors = false;  // also HTTP and gRPC
   bool has_gateway = false;
+  bool has_settings = false;  // the nodes follow those of the cluster
 
   static Knobs draw(Rng rng);
 };
@@ -81,6 +82,8 @@ class Cluster {
 
   node::Node& node(size_t i) { return *hosts_[i]->node; }
   Doors& doors(size_t i) { return *hosts_[i]->doors; }
+  // Those that the node has told its process; nullopt: none since its start.
+  const std::optional<api::StoredSettings>& settings(size_t i) const { return hosts_[i]->settings; }
   // Objects that live in the process of a node and end with it, or before.
   void add_guest(size_t i, std::shared_ptr<void> guest) { hosts_[i]->guests.push_back(std::move(guest)); }
   void end_guest(const void* guest);
@@ -172,6 +175,7 @@ class Cluster {
     std::unique_ptr<SimExecutor> side;
     std::unique_ptr<node::Node> node;
     std::unique_ptr<Doors> doors;
+    std::optional<api::StoredSettings> settings;
     std::shared_ptr<void> asking;  // the request to join, if it is under way
     std::vector<std::shared_ptr<void>> guests;
   };

@@ -22,8 +22,11 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
                          .admin = &node.admin(i),
                          .access = &access_,
                          .feeds = feeds_[i].get(),
-                         .catalog = &node.catalog(i)});
+                         .catalog = &node.catalog(i),
+                         .traffic = &node.traffic()});
   }
+  std::vector<server::LoopServices> paced = services_;
+  for (server::LoopServices& each : paced) each.kv = &paced_.emplace_back(*each.loop, *each.kv, node.traffic());
   env::Network& network = loops[0]->world().network();
   resp_ = Door::open(network, services_,
                      {.listen = address_of(host, Port::kResp),
@@ -37,7 +40,7 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
               .value();
   const node::Identity& self = node.identity();
   wire_ =
-      server::wire::Door::open(network, services_, node.cluster_map(),
+      server::wire::Door::open(network, paced, node.cluster_map(),
                                {.listen = address_of(host, Port::kWire),
                                 .self = {.cluster = self.cluster, .node = self.node, .name = self.name},
                                 .scripts = {.load = std::bind_front(&Door::load_script, resp_.get()),
@@ -46,8 +49,8 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
                                 .make_relay_host = std::bind_front(&Door::make_relay_host, resp_.get())})
           .value();
   if (!has_all) return;
-  grpc_ = server::grpc::open(network, services_, {.listen = address_of(host, Port::kGrpc)}).value();
-  http_ = server::http::Door::open(network, services_, {.listen = address_of(host, Port::kHttp)}).value();
+  grpc_ = server::grpc::open(network, paced, {.listen = address_of(host, Port::kGrpc)}).value();
+  http_ = server::http::Door::open(network, paced, {.listen = address_of(host, Port::kHttp)}).value();
 }
 
 Doors::~Doors() = default;

@@ -1,7 +1,10 @@
 // The doors of a simulated node, joined to it as the program joins them.
 #pragma once
 
+#include <deque>
+
 #include "node/node.h"
+#include "server/paced_kv.h"
 #include "server/resp/door.h"
 #include "world.h"
 
@@ -39,6 +42,7 @@ class Doors {
   server::access::Access access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;
   std::vector<server::LoopServices> services_;
+  std::deque<server::PacedKv> paced_;
   std::unique_ptr<rpc::Server> grpc_;
   std::unique_ptr<server::wire::Door> wire_;
   std::unique_ptr<server::http::Door> http_;

@@ -27,7 +27,7 @@ bool can_meet(Feature one, Feature other) {
   if (first == kLayers) return second != kEviction;
   // FLUSHALL erases the keys of clients that expect to be their only writer.
   constexpr Feature kOwners[] = {kSessions, kTransactions, kCommands, kLargeValues, kQueues,
-                                 kIndexes,  kEviction,     kUsers,    kReceipts};
+                                 kIndexes,  kEviction,     kUsers,    kReceipts,    kQuotas};
   return first != kFlushes || std::ranges::count(kOwners, second) == 0;
 }
 

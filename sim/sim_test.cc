@@ -44,6 +44,8 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kDisaster, "act: a recovery or a failover loses nothing"},
     {Feature::kSlowCommands, "a long entry pauses"},
     {Feature::kSlowCommands, "a long read runs on a snapshot"},
+    {Feature::kQuotas, "check: a quota refuses a key"},
+    {Feature::kQuotas, "check: a rate holds a pipeline back"},
     {Feature::kSmallDisks, "check: an application has filled the disks"}};
 
 bool was_taken(std::string_view branch) {

@@ -22,10 +22,12 @@ Actors make_actors(Stage& stage, Rng rng) {
   const Rng of_receipts = rng.fork();
   const Receipts* const receipts =
       stage.features.has(kReceipts) ? add_receipt_client(stage, of_receipts, actors) : nullptr;
-  if (!stage.features.has(kBackup)) return actors;
-  Archive& archive = add_backup_agent(stage, rng.fork(), actors);
-  add_restorer(stage, archive, receipts, rng.fork(), actors);
-  if (!stage.features.has(kFlushes)) add_undoer(stage, archive, rng.fork(), actors);
+  if (stage.features.has(kBackup)) {
+    Archive& archive = add_backup_agent(stage, rng.fork(), actors);
+    add_restorer(stage, archive, receipts, rng.fork(), actors);
+    if (!stage.features.has(kFlushes)) add_undoer(stage, archive, rng.fork(), actors);
+  }
+  if (stage.features.has(kQuotas)) add_tenant(stage, rng.fork(), actors);
   return actors;
 }
 

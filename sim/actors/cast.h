@@ -23,6 +23,7 @@ void add_swapper(Stage& stage, Rng rng, Actors& actors);
 void add_tracking_client(Stage& stage, Rng rng, Actors& actors);
 void add_examiner(Stage& stage, Rng rng, Actors& actors);
 void add_hoarder(Stage& stage, Rng rng, Actors& actors);
+void add_tenant(Stage& stage, Rng rng, Actors& actors);
 void add_scrubber(Stage& stage, Rng rng, Actors& actors);
 
 }  // namespace flux::sim

@@ -92,6 +92,8 @@ Replies RespConnection::receive(size_t count, Micros patience) {
     if (taken == 0) break;
     socket_.received().erase(0, taken);
     if (reply.type == RespReply::Type::kInvalid) actor_.report("a reply is not RESP: " + history::to_text(reply));
+    if (is_error(reply) && reply.text.starts_with("NOAUTH") && !actor_.stage().features.has(Feature::kUsers))
+      actor_.report("a cluster without passwords asks for one");
     reply.type == RespReply::Type::kPush ? on_push(&reply) : replies.push_back(std::move(reply));
   }
   if (replies.size() < count) hang_up();
