@@ -147,6 +147,14 @@ def test_acts_leave_lines_through_every_door_and_without_secrets():
             assert not [each for each in ("the-password", "abababab", "the value", "the code", "\x1b") if each in text]
 
 
+def test_a_node_records_the_values_that_a_gateway_sets():
+    with audited() as (cluster, _, stream), Gateway(cluster) as gateway:
+        connect(gateway, db=1).config_set("maxmemory-policy", "allkeys-lru")
+        connect(gateway).config_set("notify-keyspace-events", "AKE")
+        for details in ("maxmemory-policy allkeys-lru in keyspace 1", "notify-keyspace-events AKE"):
+            stream.find("CONFIG SET", details=details, door="wire", outcome="ok")
+
+
 def test_lines_wait_while_the_disk_of_the_file_is_full():
     with audited() as (cluster, node, stream):
         stream.path.unlink()

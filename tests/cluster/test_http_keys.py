@@ -169,6 +169,17 @@ def test_lists():
         assert ask(node, "GET", "/kv/07")[0] == 404, "another keyspace"
 
 
+def test_a_list_of_sizes_has_those_of_collections():
+    with Cluster(1) as cluster:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        client.set("string", "x" * 100_000)
+        expected = {"string": 100_000}
+        for number in range(1, 11):
+            client.rpush(key := f"list {number}", *["e" * 1000] * number)
+            expected[key] = client.memory_usage(key)
+        assert {item["key"]: item["bytes"] for item in pages(cluster.nodes[0], "values=sizes")} == expected
+
+
 def test_sessions_make_a_write_safe_to_repeat():
     with Cluster(1) as cluster:
         node = cluster.nodes[0]

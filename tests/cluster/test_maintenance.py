@@ -209,3 +209,5 @@ def test_each_mistyped_subcommand_gets_its_name():
         for name, words in subcommands():
             code, text = outcome(cluster, *(name + name[-1]).split(), *words)
             assert code == 2 and f"did you mean '{name.split()[-1]}'" in text, (name, text)
+        code, text = outcome(cluster, "get", "key", "surplus")
+        assert code == 2 and "surplus" in text and "no command" not in text, text

@@ -51,6 +51,16 @@ def test_a_flag_wins_over_the_node_the_cluster_and_the_file():
         wait_values(cluster, name, "11 node", "2 file", "3 flag")
 
 
+def test_a_variable_wins_over_the_cluster_and_is_named():
+    cluster, name = Cluster(1), "slowlog-max-len"
+    cluster.nodes[0].environment = {"FLUXKV_SLOWLOG_MAX_LEN": "4"}
+    with cluster:
+        assert "the environment wins, with '4'" in cluster.ctl("setting", "set", name, "10")
+        wait_for("the note", lambda: "wins over the stored '10'" in cluster.ctl("setting", "list", name))
+        wait_values(cluster, name, "4 environment")
+        assert connect(cluster.nodes[0]).config_get(name) == {name: "4"}
+
+
 def test_config_rewrite_keeps_what_config_set_has_changed():
     with Cluster(3) as cluster:
         client = connect(cluster.nodes[1])
