@@ -51,6 +51,8 @@ foreach(kind IN LISTS FLUX_PRECOMPILED)
   file(CONFIGURE OUTPUT ${CMAKE_BINARY_DIR}/empty.cc CONTENT "")
   add_library(headers_${kind} OBJECT EXCLUDE_FROM_ALL ${CMAKE_BINARY_DIR}/empty.cc)
   target_precompile_headers(headers_${kind} PRIVATE ${common_headers})
+  set_property(TARGET headers_${kind} PROPERTY CXX_COMPILER_LAUNCHER
+    ${CMAKE_CURRENT_LIST_DIR}/compile-anew ${CMAKE_CXX_COMPILER_LAUNCHER})
   target_include_directories(headers_${kind} PRIVATE ${PROJECT_SOURCE_DIR}/src)
   target_link_libraries(headers_${kind} PRIVATE fmt::fmt)
   if(NOT kind STREQUAL "hot")
