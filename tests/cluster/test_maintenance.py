@@ -73,6 +73,19 @@ def test_a_node_can_stop_only_while_the_others_are_ready():
         wait_for("the same answer over HTTP", lambda: get(first, "/cluster/can-stop?node=n1")["can_stop"])
 
 
+def test_no_node_answers_for_another_one_with_its_address():
+    cluster = Cluster(3)
+    first = cluster.nodes[0]
+    for node in cluster.nodes[1:]:
+        node.extra = ["--advertise-http", f"127.0.0.1:{first.http}"]
+    with cluster:
+        assert "n1 can stop" in cluster.ctl("node", "can-stop", "--wait", through=[first])
+        cluster.nodes[2].kill()
+        wait_for("a quorum", first.ready)
+        assert "n3" in cluster.ctl("node", "can-stop", through=[first], ok=False)
+        assert cluster.ctl("health", through=[first]).count("n1 answers at its address") == 2
+
+
 def login(cluster, name, *rules):
     """Creates a user, and returns the flags that log it in."""
     file = cluster.dir / f"{name}.token"

@@ -55,8 +55,11 @@ Result<std::map<std::string, NodeHealth>> examine_nodes(const Common& common, co
     NodeHealth node{.name = member.record.name, .address = http_address(member.record)};
     if (member.state == "removed" || by_name.contains(node.name)) continue;
     const auto asked = by_address.find(node.address);
-    if (asked != by_address.end()) node.problem = asked->second.problem;
-    by_name[node.name] = asked != by_address.end() ? node : examine_node(common, node);
+    NodeHealth found = asked != by_address.end() ? asked->second : examine_node(common, node);
+    if (!found.name.empty() && found.name != node.name)
+      found = {.problem = fmt::format("{} answers at its address", escape(found.name))};
+    found.name = node.name, found.address = node.address;
+    by_name[node.name] = std::move(found);
   }
   return by_name;
 }
@@ -88,11 +91,21 @@ Status print_health(const Common& common) {
   return {ErrorCode::kUnavailable, fmt::format("no ready node serves these groups: {}", fmt::join(unserved, ", "))};
 }
 
-// Asks only what every release answers, because a rolling upgrade needs it.
+// The nodes ask each other, so this also works where their HTTP ports are closed to other machines.
+Result<doctor::StopVerdict> ask_cluster_about_stop(const Common& common, const std::string& name) {
+  std::string path = "/cluster/can-stop?node=";
+  for (const char c : name) path += fmt::format("%{:02X}", static_cast<unsigned char>(c));
+  FLUX_TRY(const auto answer, tool::get_view<admin::StopAnswer>(common, path));
+  return doctor::StopVerdict{answer.waits_for, answer.pauses};
+}
+
+// Below cluster version 3, asks only what every release answers, because a rolling upgrade needs it.
 Result<doctor::StopVerdict> ask_about_stop(const Common& common, const std::string& name) {
   FLUX_TRY(const api::ClusterView view, cluster_view(common));
   if (view.keyspaces.empty()) return doctor::judge_stop(view, {}, {}, kNobody);
   FLUX_TRY(const NodeId stopped, node_id(view, name));
+  FLUX_TRY(const api::NodeStatus asked, node_status(common));
+  if (asked.cluster_version >= kVersion3) return ask_cluster_about_stop(common, name);
   FLUX_TRY(const auto nodes, examine_nodes(common, view));
   std::map<NodeId, std::string> problems;
   api::ReplicationStatus replication;
