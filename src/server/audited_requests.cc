@@ -1,6 +1,7 @@
 #include "server/audited_requests.h"
 
 #include <fmt/core.h>
+#include <array>
 #include <boost/json.hpp>
 
 #include "api/command_scope.h"
@@ -13,13 +14,10 @@ namespace {
 
 // Scripts for Redis also send settings that FluxKV lacks, such as requirepass.
 bool has_public_value(std::string_view setting) {
-  constexpr std::string_view kSettings[] = {"loglevel",
-                                            "maxclients",
-                                            "maxmemory",
-                                            "maxmemory-policy",
-                                            "notify-keyspace-events",
-                                            "slowlog-log-slower-than",
-                                            "slowlog-max-len"};
+  constexpr auto kSettings = std::to_array<std::string_view>(
+      {"appendfsync", "appendonly", "bind", "cluster-enabled", "databases", "dir", "loglevel", "maxclients",
+       "maxmemory", "maxmemory-policy", "notify-keyspace-events", "port", "save", "slowlog-log-slower-than",
+       "slowlog-max-len", "timeout"});
   return std::ranges::count(kSettings, lower(commands::shown(setting))) > 0;
 }
 

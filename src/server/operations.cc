@@ -162,12 +162,15 @@ void edit_user(const OperatorCall& call, const admin::UserEdit& edit, OperatorDo
 
 void remove_user(const OperatorCall& call, const admin::UserName& user, OperatorDone done) {
   if (user.name == api::kDefaultUser) return done(invalid_argument("the user 'default' cannot be removed"));
-  call.services.access->remove_users(
-      *call.services.loop, *call.services.admin, call.by, {user.name},
-      [done = std::move(done)](const Result<size_t>& count) mutable {
-        done(done_with(count.ok() && *count == 0 ? Status(ErrorCode::kNotFound, "there is no such user")
-                                                 : count.status()));
-      });
+  call.services.admin->catch_up([call, user, done = std::move(done)](const Status& current) mutable {
+    if (!current.ok()) return done(current);
+    call.services.access->remove_users(
+        *call.services.loop, *call.services.admin, call.by, {user.name},
+        [done = std::move(done)](const Result<size_t>& count) mutable {
+          done(done_with(count.ok() && *count == 0 ? Status(ErrorCode::kNotFound, "there is no such user")
+                                                   : count.status()));
+        });
+  });
 }
 
 void test_user(const OperatorCall& call, const admin::UserTest& test, OperatorDone done) {

@@ -147,6 +147,18 @@ def test_acts_leave_lines_through_every_door_and_without_secrets():
             assert not [each for each in ("the-password", "abababab", "the value", "the code", "\x1b") if each in text]
 
 
+def test_a_line_hides_no_part_of_an_act():
+    with audited() as (cluster, node, stream):
+        client = connect(node, decode_responses=True)
+        for name, value in client.config_get("*").items():
+            error_of(client.execute_command, "CONFIG", "SET", name, value, "maxclients", 777)
+            stream.find("CONFIG SET", details=f"{name} {value} maxclients 777")
+        client.eval("redis.call('keys', 'a*') redis.call('keys', 'b*')", 0)
+        stream.find("KEYS", details="(various)")
+        cluster.ctl("user", "remove", "nobody", ok=False)
+        stream.find("ACL DELUSER", details="nobody", outcome="failed")
+
+
 def test_a_node_records_the_values_that_a_gateway_sets():
     with audited() as (cluster, _, stream), Gateway(cluster) as gateway:
         connect(gateway, db=1).config_set("maxmemory-policy", "allkeys-lru")

@@ -214,7 +214,8 @@ void Access::propose(const std::shared_ptr<Change>& change) {
   change->access->hashing_.submit(
       *change->loop, [&c = *change] { c.rules = c.make(*c.seen); }, [] {},
       [change] {
-        if (!change->rules.ok() || change->rules->empty()) change->line.end(change->rules.status());
+        if (!change->rules.ok()) change->line.end(change->rules.status());
+        if (change->rules.ok() && change->rules->empty()) change->line.end_as("failed: no such user");
         if (!change->rules.ok()) return change->done(change->rules.status());
         const size_t count = change->rules->size();
         if (count == 0) return change->done(count);

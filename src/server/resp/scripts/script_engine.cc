@@ -83,6 +83,12 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     }
   }
 
+  void note_for_audit(const Command& called, lua::Words words) {
+    const std::string details = audit_details(called, words, keyspace_name_);
+    std::string& noted = audited_.try_emplace({called.name, keyspace_name_}, details).first->second;
+    if (noted != details) noted = "(various) in keyspace " + keyspace_name_;
+  }
+
   void call(lua::Words words, int protocol, std::string& out) override {
     Reply reply(out, protocol);
     reply_ = &reply;
@@ -109,7 +115,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     }
     if (called->in_script == InScript::kUnsupported) return refuse_unsupported(*called);
     if (called->is_audited() && called->in_script == InScript::kRuns) [[unlikely]]
-      audited_.try_emplace({called->name, keyspace_name_}, audit_details(*called, words, keyspace_name_));
+      note_for_audit(*called, words);
     if (request_.reports_reads && is_read(called->effect) && !called->names_channels())
       note_reads(use_of(*called, words));
     called->in_script == InScript::kRuns ? plan(*called, words) : reply.error(kNotFromScript);
