@@ -71,14 +71,6 @@ StoredValue stored_value(const NodeSettings::Known& known, const std::string& na
 
 bool beats_the_cluster(std::string_view source) { return source == "flag" || source == "environment"; }
 
-// The default of max-memory depends on the machine.
-std::string effective_text(const std::string& name, const Settings& settings, const ServerOptions& options) {
-  if (name == "max-memory" && !settings.given(name)) return std::to_string(options.process.node.memory_bytes_max);
-  const std::string text = settings.get(name);
-  const size_t login_end = name == "trace-collector" ? text.rfind('@') : std::string::npos;
-  return login_end == std::string::npos ? text : "(hidden)" + text.substr(login_end);
-}
-
 Status check_alone(const std::string& name, const std::string& value) {
   if (api::key_text(value) != value) return invalid_argument("the value has characters that are not printable");
   Settings alone(server_settings());
@@ -124,20 +116,30 @@ NodeSettings::NodeSettings(Settings local, Resources resources, ServerOptions op
       known_(known.ok() ? *known : Known()),
       wanted_(resolve(known_)) {
   for (const Setting& each : local_.settings.known())
-    in_effect_[each.name] = {effective_text(each.name, wanted_.settings, wanted_.options),
-                             wanted_.settings.source(each.name)};
+    in_effect_[each.name] = {text_of(each.name, wanted_), wanted_.settings.source(each.name)};
 }
 
 void NodeSettings::attach(std::vector<server::resp::Setting> of_redis, node::Node& node, size_t clients_fit) {
   const std::lock_guard lock(mutex_);
   of_redis_ = std::move(of_redis), node_ = &node, clients_fit_ = clients_fit, known_.self = node.identity().node;
   wanted_ = resolve(known_);
+  in_effect_["max-clients"].value = text_of("max-clients", wanted_);
   for (auto& [name, effect] : in_effect_) {
     if (const auto* const live = this->of_redis(name)) effect.of_redis = live->get();
   }
   if (!file_problem_.ok())
     log::warn("{} -> the stored settings come with the cluster's state", file_problem_.message());
   for (const auto& [name, why] : wanted_.refused) log::warn("{} -> the stored {} is left out", why, name);
+}
+
+// The default of max-memory depends on the machine, and max-clients holds as far as it fits.
+std::string NodeSettings::text_of(const std::string& name, const Resolved& all) const {
+  const ProcessOptions& process = all.options.process;
+  if (name == "max-memory" && !all.settings.given(name)) return std::to_string(process.node.memory_bytes_max);
+  if (name == "max-clients") return std::to_string(std::min(process.connections_max, clients_fit_));
+  const std::string text = all.settings.get(name);
+  const size_t login_end = name == "trace-collector" ? text.rfind('@') : std::string::npos;
+  return login_end == std::string::npos ? text : "(hidden)" + text.substr(login_end);
 }
 
 const server::resp::Setting* NodeSettings::of_redis(std::string_view name) const {
@@ -198,14 +200,11 @@ std::optional<std::string> NodeSettings::follow(NodeId self, const api::StoredSe
   apply_options(former, wanted_.options);
   for (const Storable& row : kStorable) {
     const std::string name(row.name);
-    InEffect next{effective_text(name, wanted_.settings, wanted_.options), wanted_.settings.source(name)};
+    InEffect next{text_of(name, wanted_), wanted_.settings.source(name)};
     if (stored_value(before, name) == stored_value(known_, name) || beats_the_cluster(next.source)) continue;
     if (wanted_.refused.contains(name)) log::warn("{} -> the stored {} is left out", wanted_.refused[name], name);
     if (const auto* const live = of_redis(name)) {
-      // As at a start, a max-clients that is not stored holds as far as it fits.
-      const size_t clients = std::min(wanted_.options.process.connections_max, clients_fit_);
-      const Result<std::function<void()>> apply =
-          live->prepare(name == "max-clients" ? std::to_string(clients) : next.value);
+      const Result<std::function<void()>> apply = live->prepare(next.value);
       if (!apply.ok()) continue;
       (*apply)();
       next.of_redis = live->get();
@@ -225,7 +224,7 @@ api::SettingState NodeSettings::state_of(const std::string& name) const {
                           ""};
   if (const std::optional<std::string> set = set_by_redis(name)) state.value = *set, state.source = "CONFIG SET";
   const StoredValue stored = stored_value(known_, name);
-  const std::string wanted = effective_text(name, wanted_.settings, wanted_.options);
+  const std::string wanted = text_of(name, wanted_);
   if (wanted_.refused.contains(name)) {
     state.note = fmt::format("the stored '{}' is refused: {}", stored.value.text, wanted_.refused.at(name));
   } else if (!stored.source.empty() && beats_the_cluster(effect.source)) {
@@ -262,7 +261,7 @@ Result<std::string> NodeSettings::try_out(const api::SettingChange& change) cons
   if (beats_the_cluster(source)) return fmt::format("the {} wins, with '{}'", source, then.settings.get(name));
   if (source == "node" && change.node == kNobody)
     return fmt::format("the node's own stored '{}' wins", then.settings.get(name));
-  const std::string value = effective_text(name, then.settings, then.options);
+  const std::string value = text_of(name, then);
   return fmt::format("'{}' {}", value,
                      row->is_live || value == in_effect_.at(name).value ? "from now on" : "after a restart");
 }

@@ -51,6 +51,7 @@ class NodeSettings {
   // These REQUIRE that mutex_ is held.
   Resolved resolve(const Known& known) const;
   void apply_options(const ServerOptions& former, const ServerOptions& options);
+  std::string text_of(const std::string& name, const Resolved& all) const;
   Result<ServerOptions> options_of(const Settings& settings) const;
   const server::resp::Setting* of_redis(std::string_view name) const;
   std::optional<std::string> set_by_redis(const std::string& name) const;
@@ -63,7 +64,7 @@ class NodeSettings {
   mutable std::mutex mutex_;
   std::vector<server::resp::Setting> of_redis_;
   node::Node* node_ = nullptr;
-  size_t clients_fit_ = 0;
+  size_t clients_fit_ = SIZE_MAX;
   Status file_problem_;
   Known known_;
   Resolved wanted_;  // by known_

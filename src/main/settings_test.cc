@@ -266,7 +266,7 @@ TEST(ServerOptions, each_value_reaches_the_server) {
   EXPECT_EQ(node("replication", "7").replication, 7u);
   EXPECT_EQ(node("shards", "7").shards, 7u);
   EXPECT_EQ(node("workers", "7").cores, 7u);
-  EXPECT_EQ(node("request-timeout", "7s").request_timeout, Millis(7'000));
+  EXPECT_EQ(node("request-timeout", "7s").request_timeout.get(), Millis(7'000));
   EXPECT_EQ(node("heartbeat-interval", "7ms").heartbeat_interval, Millis(7));
   EXPECT_EQ(node("election-timeout", "700ms").election_timeout_min, Millis(700));
   EXPECT_EQ(node("snapshot-log-bytes", "7MiB").snapshot_log_bytes, 7_MiB);

@@ -112,6 +112,7 @@ def test_a_reset_brings_back_as_many_clients_as_fit():
         wait_for("the limit", lambda: client.config_get("maxclients") == {"maxclients": "1"})
         cluster.ctl("setting", "reset", "max-clients")
         wait_for("the old limit", lambda: client.config_get("maxclients") == before)
+        wait_values(cluster, "max-clients", before["maxclients"] + " default")
 
 
 def test_live_settings_need_no_restart():
@@ -184,6 +185,7 @@ def test_settings_and_quotas_need_cluster_version_3():
         cluster.start()
         for change in changes:
             assert "needs cluster version 3" in cluster.ctl(*change, ok=False)
+        assert "can stop" in cluster.ctl("node", "can-stop", "n1", "--wait", "--allow-pause")
         cluster.finalize()
         for change in changes:
             cluster.ctl(*change)

@@ -44,7 +44,7 @@ Status print_quotas(const Common& common) {
     const std::string state = !use.is_full() ? "has room" : use.evicts ? "evicts" : "refuses growth";
     rows.push_back({use.keyspace, of(size, use.used.bytes, use.limit.bytes), of(count, use.used.keys, use.limit.keys),
                     of(count, use.used.rate, use.limit.rate),
-                    state + (use.is_complete ? "" : "; some groups have not reported")});
+                    state + (use.is_complete ? "" : "; some groups or the controller have not reported")});
   }
   found.quotas.empty() ? fmt::print("No keyspace has a quota.\n") : print_table(rows);
   return {};
