@@ -64,7 +64,8 @@ void Ledger::send(const std::shared_ptr<Book>& book, size_t through) {
 void Ledger::rest() {
   stop();
   World& world = book_->nodes.world();
-  world.run(world.now() + node::NodeOptions().request_timeout * 2, [&] { return book_->answered == book_->sent; });
+  world.run(world.now() + node::NodeOptions().request_timeout.get() * 2,
+            [&] { return book_->answered == book_->sent; });
 }
 
 std::vector<bool> Ledger::find_all(size_t through) {

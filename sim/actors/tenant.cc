@@ -1,5 +1,6 @@
-// A client that keeps a keyspace at its quota of keys, which it raises now and then. It also stores settings. Only a
-// keyspace that has been full may refuse a key, and in the end all nodes must know its use and the settings.
+// A client that keeps a keyspace at its quota of keys, which it raises now and then. It also stores settings. No key
+// may be refused before the keyspace has got its quota of them, and in the end all nodes must know the use and the
+// settings.
 #include "actors/cast.h"
 #include "actors/resp_connection.h"
 
@@ -31,7 +32,7 @@ class Tenant final : public Actor {
     if (!rest(Millis(0), Millis(150))) return;
     if (rng_.chance(0.03)) keys_max_ += rng_.between(1, 10), set_quota();
     if (rng_.chance(0.02)) static_cast<void>(change(api::SetSetting{"log-keep", std::to_string(rng_.below(1'000))}));
-    rng_.chance(0.15) && !stored_.empty() ? delete_one() : void(add_one());
+    rng_.chance(delete_share_) && !stored_.empty() ? delete_one() : void(add_one());
   }
 
   bool set_quota() {
@@ -43,13 +44,13 @@ class Tenant final : public Actor {
     RespReply reply = rng_.chance(0.8) ? connection_.ask({"set", key, "v"})
                                        : connection_.ask({"eval", "return redis.call('set', KEYS[1], 'v')", "1", key});
     if (!is_error(reply)) stored_.insert(key);
-    if (is_unknown(reply)) ++in_doubt_;
-    peak_ = std::max(peak_, stored_.size() + in_doubt_);
+    if (!is_error(reply) || is_unknown(reply)) ++added_;
     const std::optional<uint64_t> quota = quota_in(reply);
     if (!quota) return reply;
     FLUX_PROBE("check: a quota refuses a key");
     refused_.insert(key);
-    if (*quota > peak_) report(fmt::format("'{}', but the keyspace has never had more than {}", reply.text, peak_));
+    // The groups report at different times, so a deleted key may still count.
+    if (*quota > added_) report(fmt::format("'{}', but the keyspace has got only {} keys", reply.text, added_));
     return reply;
   }
 
@@ -58,7 +59,6 @@ class Tenant final : public Actor {
     const RespReply reply = connection_.ask({"del", key});
     if (quota_in(reply)) return report("a quota refuses a deletion");
     if (!is_error(reply) && reply.integer != 1) return report(fmt::format("key {} of the tenant is gone", key));
-    if (is_unknown(reply)) ++in_doubt_;
     if (!is_error(reply) || is_unknown(reply)) stored_.erase(key);
   }
 
@@ -109,8 +109,8 @@ class Tenant final : public Actor {
   uint64_t next_key_ = 0;
   std::set<std::string> stored_;
   std::set<std::string> refused_;
-  size_t in_doubt_ = 0;  // further keys that may exist
-  size_t peak_ = 0;      // of the keys that may have existed at once
+  uint64_t added_ = 0;  // keys that may have been stored
+  const double delete_share_ = rng_.chance(0.5) ? 0.15 : 0;
 };
 
 }  // namespace

@@ -119,6 +119,8 @@ void describe_request(api::SetQuota& set, Fields& io) {
   io.optional("keys", set.keys, "Number of its keys; 0: no limit");
   io.optional("rate", set.rate, "Requests a second, at all nodes together; 0: no limit");
   if (!set.bytes && !set.keys && !set.rate) io.refuse(R"(give at least one of "bytes", "keys", "rate")");
+  // A forgotten unit would empty a cache.
+  if (set.bytes > 0U && set.bytes < 64_KiB) io.refuse(R"("bytes" is less than 64KiB; give a unit, or 0)");
 }
 
 void describe_setting(std::string& name, NodeId& node, Fields& io) {

@@ -9,7 +9,7 @@ namespace {
 
 // The requests of this much time may come at once.
 constexpr int64_t kBurstNs = 100'000'000;
-constexpr Micros kBeat = Millis(20);
+constexpr Micros kBeat = Millis(5);
 constexpr size_t kCountedKeysMax = 256;
 constexpr size_t kCountedKeyBytesMax = 200;
 constexpr size_t kBusyKeysShown = 32;

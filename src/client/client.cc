@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "api/errors.h"
+#include "api/rate_refusal.h"
 #include "base/check.h"
 #include "base/log.h"
 #include "base/overloaded.h"
@@ -326,7 +327,8 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
       leader_cache_.answered(group, words->leader, true);
     }
   }
-  if (again) {
+  // A rate is backpressure, so a patient client waits for it as for a node that works.
+  if (again || (api::is_rate_refusal(failure) && kRetryMost * open.attempts < options_.patience)) {
     if (code == ErrorCode::kOutcomeUnknown && writes) open.may_have_happened = true;
     try_again(number, open, std::move(failure));
     if (lane != nullptr) advance(std::get<Write>(open.what).lane);
@@ -352,9 +354,12 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
 
 void Client::try_again(uint64_t number, Open& open, Status why) {
   open.refused = std::move(why);
-  if (open.is_overdue) {
+  const bool awaits_rate = api::is_rate_refusal(open.refused);
+  if (open.is_overdue || awaits_rate) {
     loop_.cancel(open.deadline);
-    open.deadline = loop_.call_after(Micros(0), [this, number] { out_of_time(number); });
+    open.is_overdue = !awaits_rate;
+    open.deadline =
+        loop_.call_after(awaits_rate ? options_.request_timeout : Micros(0), [this, number] { out_of_time(number); });
   }
   open.retry = loop_.call_after(retry_pause(open.attempts++, rng_), [this, number] {
     open_.at(number).retry = {};

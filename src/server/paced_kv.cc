@@ -1,6 +1,7 @@
 #include "server/paced_kv.h"
 
 #include "api/command_scope.h"
+#include "api/rate_refusal.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 
@@ -12,11 +13,7 @@ Result<std::optional<MonoTime>> PacedKv::reserve(api::KeyspaceRef keyspace, uint
   const Micros wait = limit != nullptr ? limit->reserve(requests, loop_.now(), kWaitMax) : Micros(0);
   const auto earlier = lanes_.find(lane);
   if (wait == Micros(0) && earlier == lanes_.end()) return std::optional<MonoTime>();
-  if (wait > kWaitMax || held_bytes_ > kHeldBytesMax) {
-    return Status(ErrorCode::kOverloaded,
-                  "too many requests wait for the keyspace's quota of requests a second; "
-                  "send fewer at once, or see 'fluxctl quota list'");
-  }
+  if (wait > kWaitMax || held_bytes_ > kHeldBytesMax) return api::rate_refusal();
   const MonoTime due = loop_.now() + api::whole_beats(loop_.now(), wait);
   return std::optional(earlier != lanes_.end() ? std::max(due, earlier->second.last) : due);
 }

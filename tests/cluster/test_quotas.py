@@ -1,4 +1,5 @@
 """Goal: a keyspace keeps to its quota at every door, and the other keyspaces do not pay for it."""
+import concurrent.futures
 import time
 
 from backups import Repository
@@ -12,7 +13,7 @@ from test_programs import connect, error_of
 def wait_use(cluster, **wanted):
     for node in cluster.running():
         wait_for(f"{wanted} at {node.name}", lambda node=node: any(
-            {**wanted, "complete": True}.items() <= use.items() for use in get(node, "/cluster/quotas")["quotas"]), 30)
+            {"complete": True, **wanted}.items() <= use.items() for use in get(node, "/cluster/quotas")["quotas"]), 30)
 
 
 def test_a_full_keyspace_refuses_growth_at_every_door_and_loses_nothing():
@@ -77,7 +78,7 @@ def test_the_count_of_keys_survives_a_move_a_restart_and_a_restore():
         cluster.ctl("quota", "set", "default", "--keys", "0")
         wait_for("the end of the quota", lambda: "no error" in error_of(connect(cluster.nodes[0]).set, "new", "v"))
         for words, why in [(("none", "--keys", "1"), "none"), (("default",), "at least one"),
-                           (("default", "--keys", "-1"), "negative")]:
+                           (("default", "--keys", "-1"), "negative"), (("default", "--bytes", "512"), "give a unit")]:
             assert why in cluster.ctl("quota", "set", *words, ok=False)
 
 
@@ -97,6 +98,48 @@ def test_moves_drain_a_queue_but_make_only_so_many_keys():
         assert client.lmove("queue", "taken 0") and client.execute_command("LMPOP", 2, "queue", "none", "LEFT")
 
 
+def test_commands_that_drain_queues_add_only_so_many_bytes():
+    name = "n" * 10_000
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        adding = ("LMOVE queue {} LEFT LEFT", "XREADGROUP GROUP g {} STREAMS s >", "RENAME {1} {0}")
+        for number, words in enumerate(adding):
+            cluster.ctl("quota", "set", "default", "--bytes", "0")
+            client.flushall()
+            client.rpush("queue", *range(1000))
+            client.xgroup_create("s", "g", mkstream=True)
+            client.mset({f"key{each}": "v" * 200 for each in range(1000)})
+            cluster.ctl("quota", "set", "default", "--bytes", str(100_000 + number))
+            wait_use(cluster, full=True, bytes_max=100_000 + number)
+            errors = (error_of(client.execute_command, *words.format(f"{each}{name}", f"key{each}").split())
+                      for each in range(1000))
+            assert 5 < next(each for each, error in enumerate(errors) if "quota" in error) < 500, words
+            assert client.lpop("queue")
+
+
+def test_rocksdb_notices_large_values_among_many_small_ones():
+    with Cluster(1, "rocksdb") as cluster:
+        client = connect(cluster.nodes[0])
+        for batch in range(20):
+            client.mset({f"{batch}:{number}": 1 for number in range(5000)})
+        cluster.ctl("quota", "set", "default", "--bytes", "20000000")
+        wait_use(cluster, keys=100_000)
+        errors = (error_of(client.set, number, "v" * 100_000) for number in range(2000))
+        taken = next(number for number, error in enumerate(errors) if "quota" in error)
+        assert 150 < taken < 1000
+        client.delete(*range(taken))
+        wait_use(cluster, full=False)
+
+
+def test_the_use_is_incomplete_without_a_quorum():
+    with Cluster(3) as cluster:
+        cluster.ctl("quota", "set", "default", "--keys", "4")
+        wait_use(cluster, keys=0)
+        for node in cluster.nodes[1:]:
+            node.kill()
+        wait_use(cluster, complete=False)
+
+
 def test_a_cache_evicts_only_its_own_keys():
     for limit in ("--keys=500", "--bytes=550000"):
         with Cluster(3, flags=["--groups", "2"]) as cluster:
@@ -110,6 +153,7 @@ def test_a_cache_evicts_only_its_own_keys():
                 cache.mset({f"key:{batch}:{number}": "v" * 1000 for number in range(100)})
             wait_for("evictions", lambda: cache.dbsize() <= 550, 60)
             assert cache.dbsize() > 350 and other.dbsize() == 1000, cache.dbsize()
+            assert ("larger than the quota" in error_of(cache.set, "large", "v" * 600_000)) == ("bytes" in limit)
 
 
 def test_requests_wait_for_their_rate_and_none_fails():
@@ -141,3 +185,12 @@ def test_requests_wait_for_their_rate_and_none_fails():
             began = time.monotonic()
             work()
             assert time.monotonic() - began > 1.4
+
+
+def test_gateways_that_share_a_rate_let_their_clients_wait():
+    with Cluster(1) as cluster, Gateway(cluster) as one, Gateway(cluster) as other:
+        cluster.ctl("quota", "set", "default", "--rate", "10")
+        wait_use(cluster, rate_max=10)
+        clients = [connect(gateway) for gateway in (one, other) for _ in range(80)]
+        with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
+            assert sorted(pool.map(lambda client: client.incr("count"), clients)) == list(range(1, 161))

@@ -16,11 +16,47 @@ Status quota_reached(const QuotaAccount& account, uint64_t limit, std::string_vi
                       account.name, limit, unit)};
 }
 
-// Such as LMOVE and SMOVE. REQUIRES: the command does not grow.
-bool is_move(const api::Command& command) {
+// Whether a command that counts as erasing may make a key, a consumer or a longer name.
+bool may_add(const api::Command& command) {
+  constexpr std::string_view kNames[] = {"blmove", "brpoplpush", "lmove",  "rpoplpush",
+                                         "smove",  "xautoclaim", "xclaim", "xreadgroup"};
+  if (const auto* const rename = std::get_if<api::Copy>(&command))
+    return rename->destination.size() > rename->source.size();
   const auto* const operation = std::get_if<api::Operation>(&command);
   const types::Row* const row = operation != nullptr ? types::find_row(operation->number) : nullptr;
-  return row != nullptr && row->keys.last == types::kTwoKeys.last;
+  return row != nullptr && std::ranges::count(kNames, row->name) != 0;
+}
+
+// `sources`: so many first keys of the command are not made by it.
+Status check_keys(const QuotaAccount& account, const api::Command& command, size_t sources, KeyExists exists) {
+  const api::CommandScope scope = api::scope_of(command);
+  for (const api::KeyAccess& each : scope.keys().subspan(sources)) {
+    if (each.access == api::Access::kWrite && !exists(account.keyspace, each.key))
+      return quota_reached(account, account.quota.keys, "keys");
+  }
+  return {};
+}
+
+Status check_command(const QuotaAccount& account, const api::Command& command, bool stays_in_keyspace,
+                     KeyExists exists) {
+  // Such a value would drive all other keys out of a cache.
+  const auto* const put = std::get_if<api::Put>(&command);
+  if (put != nullptr && account.quota.bytes != 0 && put->value.size() > account.quota.bytes) {
+    return {ErrorCode::kOutOfMemory, fmt::format("the value is larger than the quota of {} bytes of keyspace {}",
+                                                 account.quota.bytes, account.name)};
+  }
+  if ((!account.lacks_bytes() && !account.lacks_keys()) || std::holds_alternative<api::Load>(command)) return {};
+  const auto* const copy = std::get_if<api::Copy>(&command);
+  const bool renames = copy != nullptr && copy->remove_source && stays_in_keyspace;
+  if (renames || api::erases_only({&command, 1})) {
+    if (!may_add(command)) return {};
+    if (account.has_overdrawn_bytes()) return quota_reached(account, account.quota.bytes, "bytes");
+    return !renames && account.has_overdrawn_keys() ? check_keys(account, command, 1, exists) : Status();
+  }
+  if (!account.lacks_bytes()) return check_keys(account, command, copy != nullptr ? 1 : 0, exists);
+  const api::CommandScope scope = api::scope_of(command);
+  const bool writes = std::ranges::count(scope.keys(), api::Access::kWrite, &api::KeyAccess::access) != 0;
+  return writes ? quota_reached(account, account.quota.bytes, "bytes") : Status();
 }
 
 }  // namespace
@@ -39,7 +75,14 @@ void QuotaAccount::settle(std::map<GroupId, SpaceUse> reported, const QuotaStand
   }
   reported_ = std::move(reported);
   standing_ = standing;
+  is_outdated_ = false;
   add_up();
+}
+
+void QuotaAccount::mark_outdated() {
+  const std::lock_guard lock(mutex_);
+  is_outdated_ = true;
+  standing_.cap = QuotaStanding().cap;
 }
 
 void QuotaAccount::add_up() {
@@ -48,6 +91,9 @@ void QuotaAccount::add_up() {
   // A group that has not reported must not open a full keyspace.
   if (!standing_.is_complete) all = {std::max<uint64_t>(all.bytes, bytes_), std::max<uint64_t>(all.keys, keys_)};
   bytes_ = all.bytes, keys_ = all.keys;
+  if (!standing_.is_complete) return;
+  full_at_bytes_ = lacks_bytes() ? std::min<uint64_t>(full_at_bytes_, all.bytes) : UINT64_MAX;
+  full_at_keys_ = lacks_keys() ? std::min<uint64_t>(full_at_keys_, all.keys) : UINT64_MAX;
 }
 
 SpaceUse QuotaAccount::cap() const {
@@ -57,7 +103,7 @@ SpaceUse QuotaAccount::cap() const {
 
 api::QuotaUse QuotaAccount::describe() const {
   const std::lock_guard lock(mutex_);
-  return {name, quota, {bytes_, keys_, standing_.requests_per_second}, standing_.is_complete, evicts_};
+  return {name, quota, {bytes_, keys_, standing_.requests_per_second}, standing_.is_complete && !is_outdated_, evicts_};
 }
 
 Status check_quotas(const QuotaAccounts& accounts, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
@@ -68,19 +114,7 @@ Status check_quotas(const QuotaAccounts& accounts, api::KeyspaceRef keyspace, st
     const api::KeyspaceRef target = cursor.of_key(1);  // that of the command, or of a copy's destination
     const auto found = accounts.find(target.id);
     if (found == accounts.end()) continue;
-    const QuotaAccount& account = *found->second;
-    if (!account.lacks_bytes() && !account.lacks_keys()) continue;
-    const auto* const copy = std::get_if<api::Copy>(&command);
-    const bool renames = copy != nullptr && copy->remove_source && target == cursor.present();
-    const bool grows = !api::erases_only({&command, 1});
-    if (renames || std::holds_alternative<api::Load>(command)) continue;
-    if (!grows && !(is_move(command) && account.lacks_keys_for_moves())) continue;
-    const api::CommandScope scope = api::scope_of(command);
-    for (const api::KeyAccess& each : scope.keys().subspan(copy != nullptr || !grows ? 1 : 0)) {
-      if (each.access != api::Access::kWrite) continue;
-      if (grows && account.lacks_bytes()) return quota_reached(account, account.quota.bytes, "bytes");
-      if (!exists(target, each.key)) return quota_reached(account, account.quota.keys, "keys");
-    }
+    FLUX_RETURN_IF_ERROR(check_command(*found->second, command, target == cursor.present(), exists));
   }
   return {};
 }

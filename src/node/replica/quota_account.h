@@ -47,13 +47,17 @@ class QuotaAccount {
   void note(GroupId group, SpaceUse use);
   // Takes the answer to a report of these groups.
   void settle(std::map<GroupId, SpaceUse> reported, const QuotaStanding& standing);
+  // The controller's leader has not answered for a while, or has another quota. Ends the caps until settle().
+  void mark_outdated();
   // A cache that finds nothing to evict refuses writes like any keyspace.
   void set_evicts(bool evicts) { evicts_ = is_cache && evicts; }
 
   bool lacks_bytes() const { return lacks(bytes_, quota.bytes, kCacheLead.bytes); }
   bool lacks_keys() const { return lacks(keys_, quota.keys, kCacheLead.keys); }
-  // Moves such as LMOVE may make new keys in a full keyspace, so that its queues drain. But that has an end.
-  bool lacks_keys_for_moves() const { return lacks_keys() && keys_ / 2 >= quota.keys; }
+  // Commands such as LMOVE and XREADGROUP may add to a full keyspace, so that its queues drain. They may add as much as
+  // the quota, counted from the lowest use since it is full.
+  bool has_overdrawn_bytes() const { return lacks_bytes() && overdraws(bytes_, full_at_bytes_, quota.bytes); }
+  bool has_overdrawn_keys() const { return lacks_keys() && overdraws(keys_, full_at_keys_, quota.keys); }
   SpaceUse cap() const;
   api::QuotaUse describe() const;
 
@@ -69,13 +73,19 @@ class QuotaAccount {
   bool lacks(uint64_t used, uint64_t limit, uint64_t lead) const {
     return limit != 0 && used >= limit && (!evicts_ || used - limit > std::max(limit, lead));
   }
+  static bool overdraws(uint64_t used, uint64_t full_at, uint64_t limit) {
+    return used > full_at && used - full_at >= limit;
+  }
   void add_up();  // REQUIRES: mutex_ is held
 
-  mutable std::mutex mutex_;  // guards the next two
+  mutable std::mutex mutex_;  // guards the next three
   std::map<GroupId, SpaceUse> reported_;
   QuotaStanding standing_;
+  bool is_outdated_ = false;
   std::atomic<uint64_t> bytes_ = 0;
   std::atomic<uint64_t> keys_ = 0;
+  std::atomic<uint64_t> full_at_bytes_ = UINT64_MAX;
+  std::atomic<uint64_t> full_at_keys_ = UINT64_MAX;
   std::atomic<bool> evicts_;
 };
 

@@ -11,6 +11,9 @@ namespace {
 // All meters of a node together pause so many times as long as they work.
 constexpr int64_t kMeterPauseFactor = 50;
 constexpr Micros kMeterStep = Millis(1);
+// The same for a meter whose last result may be far off.
+constexpr int64_t kHurriedPauseFactor = 3;
+constexpr Micros kHurriedStep = Millis(8);
 // With so many keys, their mean size tells enough about those that have come since.
 constexpr uint64_t kKeysForMean = 10'000;
 
@@ -26,28 +29,35 @@ Status QuotaGuard::check(std::string_view request) {
 Status QuotaGuard::check(const api::WriteRequest& request) {
   if (replica_.is_control()) return {};
   const QuotaAccounts& accounts = accounts_.get();
-  if (const auto own = accounts.find(request.keyspace.id); own != accounts.end()) measure(*own->second);
-  return check_quotas(accounts, request.keyspace, request.commands, [this](api::KeyspaceRef of, std::string_view key) {
+  const auto own = accounts.find(request.keyspace.id);
+  if (own != accounts.end()) measure(*own->second);
+  const auto exists = [this](api::KeyspaceRef of, std::string_view key) {
     if (replica_.install) return false;
     engine::PinnedValue value;
     const Result<bool> found =
         replica_.state_machine().engine().get(engine::Family::kData, api::encoded_key(of, key), value);
     return found.ok() && *found;
-  });
+  };
+  FLUX_RETURN_IF_ERROR(check_quotas(accounts, request.keyspace, request.commands, exists));
+  if (own == accounts.end() || !is_scanned(*own->second)) return {};
+  if (std::string bytes; api::append_request(bytes, request).ok()) meters_[own->first].written += bytes.size();
+  return {};
 }
 
 SpaceUse QuotaGuard::measure(QuotaAccount& account, Urgency urgency) {
   Meter& meter = meters_[account.keyspace.id];
   if (!replica_.running() || replica_.install) return meter.estimate();
   const Index applied = replica_.state_machine().applied().index;
-  const bool is_due = urgency == Urgency::kNow || replica_.host().loop().now() >= meter.due;
+  const int64_t pause = pause_factor(meter, account);
+  const bool is_due =
+      urgency == Urgency::kNow || replica_.host().loop().now() >= meter.stepped_at + meter.step_time * pause;
   const bool steps = is_due && (!meter.left.empty() || meter.pass_began != applied);
   if (std::exchange(meter.counted_at, applied) == applied && !steps) return meter.estimate();
   // The next read or write meets an error of the engine, too, and reports it.
   if (const Result<uint64_t> keys = replica_.state_machine().count_served(account.keyspace); keys.ok())
     meter.keys = *keys;
   if (steps && meter.left.empty()) begin_pass(meter, account.keyspace);
-  if (steps) continue_pass(meter);
+  if (steps) continue_pass(meter, pause < kMeterPauseFactor ? kHurriedStep : kMeterStep);
   account.note(replica_.id(), meter.estimate());
   return meter.estimate();
 }
@@ -64,7 +74,22 @@ SpaceUse QuotaGuard::Meter::estimate() const {
   return {.bytes = static_cast<uint64_t>(static_cast<double>(sample.bytes) * factor), .keys = keys};
 }
 
+bool QuotaGuard::is_scanned(const QuotaAccount& account) const {
+  return account.quota.bytes != 0 && !replica_.install && replica_.state_machine().engine().reads_disk();
+}
+
+// The estimate between two scans knows only the mean size of the keys. So the scans get faster as writes come near to
+// the quota, and when a full keyspace may have got room.
+int64_t QuotaGuard::pause_factor(const Meter& meter, const QuotaAccount& account) const {
+  const auto calm = static_cast<uint64_t>(kMeterPauseFactor * quotas_.meters);
+  if (!is_scanned(account)) return static_cast<int64_t>(calm);
+  if (!meter.has_passed || (account.lacks_bytes() && meter.written != 0)) return kHurriedPauseFactor;
+  return static_cast<int64_t>(
+      std::clamp<uint64_t>(account.quota.bytes / 4 / (meter.written + 1), kHurriedPauseFactor, calm));
+}
+
 void QuotaGuard::begin_pass(Meter& meter, api::KeyspaceRef keyspace) const {
+  meter.written_before = meter.written;
   meter.pass_began = meter.counted_at;
   for (const kv::ShardInfo& shard : replica_.state_machine().shards()) {
     if (!shard.served() || api::keyspace_at(shard.start) != keyspace) continue;
@@ -75,7 +100,7 @@ void QuotaGuard::begin_pass(Meter& meter, api::KeyspaceRef keyspace) const {
 }
 
 // The sizes of RocksDB's files would count deleted records, and so keep a keyspace full.
-void QuotaGuard::continue_pass(Meter& meter) {
+void QuotaGuard::continue_pass(Meter& meter, Micros time) {
   engine::Engine& engine = replica_.state_machine().engine();
   env::Loop& loop = replica_.host().loop();
   const MonoTime began = loop.precise_now();
@@ -89,15 +114,19 @@ void QuotaGuard::continue_pass(Meter& meter) {
     const auto records = engine.iterate(family, range.start, range.end);
     for (bool has_time = true; has_time && records->valid(); records->next()) {
       meter.seen += {records->key().size() + records->value().size(), family == engine::Family::kData};
-      has_time = loop.precise_now() - began < kMeterStep;
+      has_time = loop.precise_now() - began < time;
     }
     if (!records->valid()) continue;
     range.start = records->key();
     break;
   }
-  if (meter.left.empty()) meter.passed = std::exchange(meter.seen, {});
+  if (meter.left.empty()) {
+    meter.passed = std::exchange(meter.seen, {});
+    meter.written -= meter.written_before;
+    meter.has_passed = true;
+  }
   // A pause of the thread is no work.
-  meter.due = began + std::min(loop.precise_now() - began, 10 * kMeterStep) * (kMeterPauseFactor * quotas_.meters);
+  meter.stepped_at = began, meter.step_time = std::min(loop.precise_now() - began, 10 * kMeterStep);
 }
 
 }  // namespace flux::node

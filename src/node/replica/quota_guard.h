@@ -38,15 +38,23 @@ class QuotaGuard {
   struct Meter {
     Index counted_at;  // the applied index of `keys`
     uint64_t keys = 0;
-    SpaceUse passed;           // the result of the last pass over the records
-    Index pass_began;          // the applied index then
-    std::deque<Stretch> left;  // of the pass under way
-    SpaceUse seen;             // by it
-    MonoTime due;              // of its next step
+    SpaceUse passed;              // the result of the last pass over the records
+    Index pass_began;             // the applied index then
+    std::deque<Stretch> left;     // of the pass under way
+    SpaceUse seen;                // by it
+    uint64_t written = 0;         // bytes of requests since the last finished pass began
+    uint64_t written_before = 0;  // those among them from before the pass under way
+    bool has_passed = false;
+    MonoTime stepped_at;
+    Micros step_time{0};
     SpaceUse estimate() const;
   };
   void begin_pass(Meter& meter, api::KeyspaceRef keyspace) const;
-  void continue_pass(Meter& meter);
+  // Whether the quota of bytes depends on scans.
+  bool is_scanned(const QuotaAccount& account) const;
+  // The meter pauses so many times as long as it works.
+  int64_t pause_factor(const Meter& meter, const QuotaAccount& account) const;
+  void continue_pass(Meter& meter, Micros time);
 
   ReplicaContext& replica_;
   Quotas& quotas_;

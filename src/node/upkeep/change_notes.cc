@@ -28,8 +28,9 @@ std::string note_on_quota(const api::QuotaUse& use) {
   const std::string_view effect = !use.is_full() ? ""
                                   : use.evicts   ? " It has reached its quota, and evicts keys."
                                                  : " It has reached its quota: all keys stay, and growth is refused.";
-  return fmt::format("Keyspace {} has {}{} keys with {}.{}", use.keyspace, use.is_complete ? "" : "at least ",
-                     use.used.keys, human_bytes(static_cast<double>(use.used.bytes)), effect);
+  return fmt::format("Keyspace {} has {}{} {} with about {}.{}", use.keyspace, use.is_complete ? "" : "at least ",
+                     use.used.keys, use.used.keys == 1 ? "key" : "keys",
+                     human_bytes(static_cast<double>(use.used.bytes)), effect);
 }
 
 }  // namespace flux::node

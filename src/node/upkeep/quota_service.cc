@@ -120,7 +120,10 @@ class QuotaService final : public UpkeepService {
     auto done = [this, round = std::move(round)](const Result<std::string>& answer) mutable {
       // Without an answer, the last standing holds.
       const Result<QuotaReply> reply = answer.ok() ? read_fields<QuotaReply>(*answer, "quotas") : answer.status();
-      if (reply.ok()) settle(round, *reply), answered_ = round.report.config;
+      if (reply.ok()) settle(round, *reply), answered_ = round.report.config, answered_at_ = loop_.now();
+      if (loop_.now() - answered_at_ > kQuotaAnswerWait) {
+        for (const auto& [id, account] : *round.accounts) account->mark_outdated();
+      }
       loop_.call_after(pause(), [this] { begin_round(); });
     };
     const NodeId self = parts_.shared.identity.node, leader = parts_.home().find(kControlGroup)->core().leader();
@@ -133,7 +136,10 @@ class QuotaService final : public UpkeepService {
     for (const auto accounts = quotas_.accounts.get(); const auto& [id, account] : *accounts) {
       const auto quota = reply.quotas.find(id);
       const auto standing = reply.standings.find(id);
-      if (quota == reply.quotas.end() || quota->second != account->quota || standing == reply.standings.end()) continue;
+      if (quota == reply.quotas.end() || quota->second != account->quota || standing == reply.standings.end()) {
+        account->mark_outdated();
+        continue;
+      }
       account->settle(std::move(round.report.parts[id].groups), standing->second);
       account->set_evicts(!round.cannot_evict.contains(id));
       limits->at(id)->set_rate(standing->second.rate);
@@ -145,6 +151,7 @@ class QuotaService final : public UpkeepService {
   Quotas& quotas_;
   bool is_running_ = false;  // a round is under way, or its timer
   MonoTime sent_;
+  MonoTime answered_at_;
   ConfigNum config_;
   MonoTime config_since_;
   std::optional<ConfigNum> answered_;
