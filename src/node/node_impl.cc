@@ -270,10 +270,10 @@ void NodeImpl::on_cluster_state(const ClusterStatePtr& cluster_state) {
 // Files stand in for the users and the settings while the node starts. They may also be newer than the controller's
 // state, if a recovery or a power cut without fsync has taken its last changes.
 void NodeImpl::replace_files_by_state() {
-  constexpr Micros kPause = Millis(100);
   controller_->catch_up(lifetime_.guard([this](const Status& status) {
     if (!status.ok()) {
-      workers_.owner(kControlGroup).loop().call_after(kPause, lifetime_.guard([this] { replace_files_by_state(); }));
+      env::Loop& loop = workers_.owner(kControlGroup).loop();
+      loop.call_after(Millis(100), lifetime_.guard([this] { replace_files_by_state(); }));
       return;
     }
     has_caught_up_ = true;
