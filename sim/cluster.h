@@ -82,7 +82,7 @@ class Cluster {
 
   node::Node& node(size_t i) { return *hosts_[i]->node; }
   Doors& doors(size_t i) { return *hosts_[i]->doors; }
-  // Those that the node has told its process; nullopt: none since its start.
+  // The stored settings that the node has told its process; nullopt: none since its start.
   const std::optional<api::StoredSettings>& settings(size_t i) const { return hosts_[i]->settings; }
   // Objects that live in the process of a node and end with it, or before.
   void add_guest(size_t i, std::shared_ptr<void> guest) { hosts_[i]->guests.push_back(std::move(guest)); }
