@@ -30,8 +30,11 @@ enum class Code : uint8_t {
   kUnknown = 2,
   kInvalidArgument = 3,
   kDeadlineExceeded = 4,
+  kNotFound = 5,
+  kPermissionDenied = 7,
   kResourceExhausted = 8,
   kFailedPrecondition = 9,
+  kOutOfRange = 11,
   kUnimplemented = 12,
   kInternal = 13,
   kUnavailable = 14,
@@ -90,6 +93,13 @@ class Call final {
   // Sends one message and ends the call with success.
   void answer(size_t size, Write write);
 
+  // These send a message in pieces, which leave at flush() or finish(). No limit holds for them, so the handler must
+  // heed is_writable().
+  void begin_message(size_t size);
+  void append(std::string_view bytes);
+  void flush();
+
+  bool is_writable() const;
   // Bytes of messages that the client has not taken yet.
   size_t unsent_bytes() const { return out_.size() - out_sent_; }
   // Runs `task` once, as soon as few bytes are unsent. Drops it if the call ends before. At most one at a time.

@@ -112,6 +112,7 @@ class ClientConnection final : public env::StreamHandler, public std::enable_sha
       if (!std::exchange(call_->is_over, true)) connection_->end(call_, {});
     }
     bool is_sent() const override { return call_->stream != 0; }
+    void send(std::string_view message) override { connection_->add_message(call_, message); }
     void pause() override { call_->paused = true; }
     void resume() override {
       if (std::exchange(call_->paused, false)) connection_->mark_ready(call_);
@@ -219,6 +220,19 @@ class ClientConnection final : public env::StreamHandler, public std::enable_sha
     if (stream < 0) return fail(call, Code::kUnavailable, nghttp2_strerror(stream));
     call->stream = stream;
     running_.emplace(stream, call);
+  }
+
+  void add_message(const StatePtr& call, std::string_view message) {
+    if (call->end) return;
+    if (request_bytes_ > kRequestBytesMax) return fail(call, Code::kResourceExhausted, "the server reads too slowly");
+    const bool has_sent_all = call->out_sent == call->out.size();
+    if (has_sent_all) request_bytes_ -= std::exchange(call->out_sent, 0), call->out.clear();
+    append_prefix(call->out, message.size());
+    call->out += message;
+    request_bytes_ += kPrefixBytes + message.size();
+    const nghttp2_data_provider data{.source = {}, .read_callback = give_data};
+    const int error = has_sent_all ? nghttp2_submit_data(session_, NGHTTP2_FLAG_NONE, call->stream, &data) : 0;
+    error != 0 ? fail(call, Code::kUnavailable, nghttp2_strerror(error)) : schedule();
   }
 
   void mark_ready(const StatePtr& call) {

@@ -23,7 +23,7 @@ struct Transport {
   bool is_tls = false;  // proxies compare the scheme of a call with its connection
 };
 
-// A call sends one message, also to a method that would take a stream of them.
+// A call begins with one message, also at a method that would take a stream of them.
 struct ClientRequest {
   std::string path;  // "/package.Service/Method"
   std::string message = {};
@@ -52,6 +52,8 @@ class ClientCall {
   // While paused, no callback runs, and soon the server can send no more. Other calls go on.
   virtual void pause() = 0;
   virtual void resume() = 0;
+  // Sends a further message, unless the call has ended. REQUIRES: ClientRequest::stays_open.
+  virtual void send(std::string_view message) = 0;
   // False while the call waits for its connection, or for the server to allow another stream.
   virtual bool is_sent() const = 0;
 };

@@ -12,10 +12,9 @@
 namespace flux::rpc {
 namespace {
 
-constexpr uint32_t kStreamsMax = 1000;
 // A client that resets its calls at once can open new ones, while handlers still work on the old ones. With so many
-// calls alive, new ones are refused (CVE-2023-44487).
-constexpr size_t kCallsAliveMax = 2 * kStreamsMax;
+// calls alive for each stream that it may have, new ones are refused (CVE-2023-44487).
+constexpr size_t kCallsAlivePerStream = 2;
 // Deadlines of many honest calls may pass together, for example while a group has no leader.
 constexpr uint64_t kResetsBurst = 10'000;
 constexpr uint64_t kResetsPerSecond = 1'000;
@@ -39,9 +38,6 @@ constexpr size_t kWritableBytes = 64_KiB;
 constexpr Micros kProgressTime = Millis(10'000);
 constexpr size_t kProgressBytes = 64_KiB;
 
-// Clients may send a ping this often, also while they have no calls. More are allowed after answers: clients measure
-// the round trip with them.
-constexpr Micros kPingInterval = Millis(10'000);
 constexpr size_t kEarlyPingsMax = 2;
 
 // The texts of the fields that say how a call has ended. Fields point into it.
@@ -144,17 +140,20 @@ struct Connection::Http2 {
     }();
     return all;
   }
-  static const nghttp2_option* options() {
-    static const nghttp2_option* const all = [] {
+  static const nghttp2_option* options(bool checks_headers) {
+    const auto make = [](bool checks) {
       nghttp2_option* made = nullptr;
       FLUX_CHECK(nghttp2_option_new(&made) == 0);
       nghttp2_option_set_no_auto_window_update(made, 1);
       nghttp2_option_set_stream_reset_rate_limit(made, kResetsBurst, kResetsPerSecond);
       // Closed streams would only serve the priorities of RFC 7540.
       nghttp2_option_set_no_closed_streams(made, 1);
+      nghttp2_option_set_no_http_messaging(made, checks ? 0 : 1);
       return made;
-    }();
-    return all;
+    };
+    static const nghttp2_option* const kStrict = make(true);
+    static const nghttp2_option* const kLenient = make(false);
+    return checks_headers ? kStrict : kLenient;
   }
 };
 
@@ -180,8 +179,9 @@ env::StreamOptions Connection::stream_options() {
 }
 
 void Connection::start() {
-  FLUX_CHECK(nghttp2_session_server_new2(&session_, Http2::callbacks(), this, Http2::options()) == 0);
-  const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, kStreamsMax},
+  FLUX_CHECK(
+      nghttp2_session_server_new2(&session_, Http2::callbacks(), this, Http2::options(options_.checks_headers)) == 0);
+  const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, options_.streams_max},
                                              {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, kHeaderBytesMax}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
   stream_->set_handler(this);
@@ -238,7 +238,7 @@ void Connection::take_ping(bool is_answer) {
     return;
   }
   const MonoTime now = loop_.now();
-  const bool is_early = last_ping_ && now - *last_ping_ < kPingInterval;
+  const bool is_early = last_ping_ && now - *last_ping_ < options_.ping_interval;
   last_ping_ = now;
   // Clients know this text, and then send fewer pings.
   if (is_early && ++early_pings_ > kEarlyPingsMax) shut_down(NGHTTP2_ENHANCE_YOUR_CALM, "too_many_pings");
@@ -306,7 +306,7 @@ void Connection::check_progress() {
 
 int Connection::begin_headers(int32_t stream) {
   incoming_ = nullptr;
-  if (refuses_ || calls_alive_ >= kCallsAliveMax) {
+  if (refuses_ || calls_alive_ >= kCallsAlivePerStream * options_.streams_max) {
     return nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream, NGHTTP2_REFUSED_STREAM);
   }
   const CallPtr call(new Call(*this, stream));
@@ -361,6 +361,7 @@ void Connection::begin(Call& call) {
   }
   input_bytes_ += call.counted_header_bytes_ = call.header_bytes_;
   if (!call.refusal_.ok()) return refuse(call, call.refusal_);
+  if (call.method_ == nullptr) return refuse(call, Status(ErrorCode::kUnsupported, "the call names no method"));
   if (call.deadline_ != MonoTime::infinite()) {
     call.deadline_timer_ = loop_.call_at(call.deadline_, [kept = CallPtr(&call)] {
       env::Task cancelled = std::exchange(kept->cancelled_, nullptr);
@@ -643,6 +644,26 @@ void Call::send(size_t size, Write write) {
 void Call::answer(size_t size, Write write) {
   if (add_message(size, write)) finish();
 }
+
+void Call::begin_message(size_t size) {
+  std::string prefix;
+  append_prefix(prefix, size);
+  append(prefix);
+}
+
+void Call::append(std::string_view bytes) {
+  if (!open_) return;
+  // The output of a busy stream may never run empty.
+  if (out_sent_ > out_.size() / 2) out_.erase(0, std::exchange(out_sent_, 0));
+  out_ += bytes;
+  connection_->answer_bytes_ += bytes.size();
+}
+
+void Call::flush() {
+  if (open_) connection_->go_on(*this);
+}
+
+bool Call::is_writable() const { return unsent_bytes() < kWritableBytes; }
 
 void Call::finish(CallStatus status) {
   if (!open_) return;
