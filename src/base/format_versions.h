@@ -97,6 +97,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kShardCommand, 22, 22, kVersion3},       // add shards
     {Numbering::kIndexFieldFlag, 2, 3, kVersion3},       // indexes missing, indexes empty
     {Numbering::kOperation, 40, 41, kVersion3},          // offer, mixed run
+    {Numbering::kValueType, 6, 6, kVersion3},            // etcd store
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

@@ -348,6 +348,7 @@ Status Executor::apply_copy(const api::Copy& command, Version version, api::Comm
 }
 
 Status Executor::apply_restore(const api::Restore& command, Version version, api::CommandResult& result) {
+  if (command.type == api::ValueType::kEtcd) return invalid_argument("only a backup can restore an etcd store");
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   if (now.live && !command.replace) return {ErrorCode::kAlreadyExists, "the key exists already"};

@@ -8,6 +8,7 @@ flux_library(types
     sorted_set_algebra.cc sorted_set_commands.cc stream_commands.cc stream_group_commands.cc stream_info_commands.cc
     stream_read_commands.cc string_commands.cc
     json_commands.cc json_read_commands.cc json_value_commands.cc json_write_commands.cc
+    etcd/etcd_commands.cc etcd/etcd_store.cc etcd/history.cc etcd/leases.cc etcd/parts.cc etcd/sending.cc etcd/transaction.cc
   DEPS api base
   USES absl::flat_hash_map absl::flat_hash_set absl::node_hash_map)
 # All processors must compute the same scores.
@@ -28,6 +29,8 @@ foreach(source IN LISTS sources)
   string(REGEX MATCH "(commands|algebra)" is_command ${source})
   if(source MATCHES "^json")
     set_source_files_properties(${source} PROPERTIES UNITY_GROUP json)
+  elseif(source MATCHES "^etcd/")
+    set_source_files_properties(${source} PROPERTIES UNITY_GROUP etcd)
   elseif(is_command)
     set_source_files_properties(${source} PROPERTIES UNITY_GROUP commands)
   else()

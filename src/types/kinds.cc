@@ -1,6 +1,7 @@
 // The only place that lists the types.
 #include "types/await.h"
 #include "types/byte_string.h"
+#include "types/etcd/etcd_store.h"
 #include "types/hash.h"
 #include "types/list.h"
 #include "types/set.h"
@@ -24,6 +25,8 @@ std::unique_ptr<Value> Value::open(api::ValueType type, Context& context, std::s
       return std::make_unique<SortedSet>(context, encoded_key, record);
     case api::ValueType::kStream:
       return std::make_unique<Stream>(context, encoded_key, record);
+    case api::ValueType::kEtcd:
+      return std::make_unique<etcd::EtcdStore>(context, encoded_key, record);
   }
   auto string = std::make_unique<String>(context, encoded_key, record);
   string->detach();
@@ -36,6 +39,8 @@ Supply supply_of(Context& context, std::string_view encoded_key, const Record* r
   Supply supply;
   if (wanted.type == api::ValueType::kStream) {
     supply = Stream(context, encoded_key, record).supply(wanted);
+  } else if (wanted.type == api::ValueType::kEtcd) {
+    supply = etcd::EtcdStore(context, encoded_key, record).supply(wanted);
   } else if (record != nullptr && !record->is_string()) {
     supply.waiters = context.take(read_head(*record)).count;
   }

@@ -138,6 +138,7 @@ T parse_keys(Args& args) {
 }
 
 // The rows of each file of commands.
+Rows etcd_rows();
 Rows geo_rows();
 Rows hash_rows();
 Rows hyperloglog_rows();

@@ -40,9 +40,20 @@ class FieldLister {
     std::visit(*this, value);
   }
   template <typename T>
+  void add(const FromZeroField<T>& field) {
+    add(field.value);
+  }
+  template <typename T>
   void add(const Several<T>& values) {
+    add_list(values);
+  }
+  template <typename T>
+  void add(const std::vector<T>& values) {
+    add_list(values);
+  }
+  void add_list(const auto& values) {
     FieldLister inner;
-    for (const T& each : values) inner(each);
+    for (const auto& each : values) inner(each);
     fields.push_back({std::move(inner.fields)});
   }
   template <typename T>

@@ -27,8 +27,12 @@ struct Table {
     for (size_t i = 1; i < rows.size(); ++i) {
       if (rows[i - 1].name == rows[i].name) rows[i - 1].newer = &rows[i];
     }
-    by_number.resize(std::ranges::max(rows, {}, &Row::number).number + 1U);
-    for (const Row& each : rows) {
+    number(rows);
+    number(unnamed);
+  }
+  void number(const Rows& some) {
+    for (const Row& each : some) {
+      by_number.resize(std::max<size_t>(by_number.size(), each.number + 1U));
       FLUX_CHECK(by_number[each.number] == nullptr, "two commands have the number {}", each.number);
       FLUX_CHECK(each.work != kSome || each.elements != nullptr, "{} does not count its elements", each.name);
       by_number[each.number] = &each;
@@ -39,6 +43,7 @@ struct Table {
   }
 
   Rows rows;
+  const Rows unnamed = etcd_rows();
   std::vector<const Row*> by_number;
 };
 

@@ -10,7 +10,8 @@
 
 namespace flux::types {
 
-// Sorted by name; the rows of one name from the oldest to the newest.
+// Sorted by name; the rows of one name from the oldest to the newest. The rows of an etcd store have no parser, and are
+// found only by their numbers.
 std::span<const Row> table();
 // Null if there is no such row.
 const Row* find_row(uint16_t number);

@@ -238,6 +238,19 @@ void Tree::remove(std::string_view element) {
   erase_at(path, 1);
 }
 
+void Tree::replace(std::string_view old, std::string_view element) {
+  const Item item = pages_.keep(element, shape_.cutting, 0, cut_);
+  const Path path = path_to(old);
+  if (path.empty()) return;
+  const Step& last = path.back();
+  if (last.place >= last.page->size()) return pages_.fail_as_damaged();
+  Page& leaf = pages_.change(last.number);
+  pages_.release(leaf.item(last.place));
+  leaf.erase(last.place, 1);
+  leaf.insert(last.place, item);
+  split_full(path, Edge::kNone);
+}
+
 void Tree::erase(Span span) {
   while (span.count > 0 && pages_.context().ok()) {
     Path path = path_to(span.first);
@@ -280,6 +293,10 @@ void Tree::insert_at(Path& path, Item item) {
   const Edge edge = edge_of(path, 0);
   pages_.change(path.back().number).insert(path.back().place, item);
   count_change(path, 1);
+  split_full(path, edge);
+}
+
+void Tree::split_full(const Path& path, Edge edge) {
   for (size_t depth = path.size() - 1; path[depth].page->bytes().size() > Page::kBytesTarget; --depth) {
     if (path[depth].page->size() < 2) return;
     if (depth > 0) {

@@ -64,6 +64,8 @@ class Tree {
   Item add(std::string_view element, uint32_t place = 0);
   // REQUIRES: the tree has the element.
   void remove(std::string_view element);
+  // REQUIRES: the tree has `old`, and `element` takes the same place among all elements that the tree may ever have.
+  void replace(std::string_view old, std::string_view element);
 
   // The elements of a span, for a range-based for. Each is valid until the next. The tree must not change meanwhile.
   class Walk {
@@ -121,6 +123,7 @@ class Tree {
   static Edge edge_of(const Path& path, size_t count);
 
   void insert_at(Path& path, Item item);
+  void split_full(const Path& path, Edge edge);
   void erase_at(Path& path, size_t count);
   void count_change(Path& path, uint64_t by);
   Page& tighten(const Step& step);
