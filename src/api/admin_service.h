@@ -127,8 +127,14 @@ class AdminService {
   virtual void status(StatusDone done) = 0;
   // Costs more than status(). Empty unless the service is a node's.
   virtual void count_expiries(ExpiriesDone done) { done({}); }
-  // Finds a keyspace by its name. nullopt if this node knows no keyspace of that name now.
+  // Finds a keyspace by its name. nullopt if this node knows no keyspace of that name now, or it is reserved.
   virtual std::optional<KeyspaceRef> keyspace(std::string_view name) const = 0;
+  // The same for a reserved keyspace (api/system_keys.h). nullopt unless the service is a node's.
+  virtual std::optional<KeyspaceRef> reserved_keyspace(std::string_view /*name*/) const { return std::nullopt; }
+  // Refuses a keyspace that a client has named by its id, if it is reserved or may be.
+  virtual Status check_not_reserved(KeyspaceRef) const { return {}; }
+  // Position::timeline of the next write, as far as this node knows.
+  virtual uint64_t timeline() const { return 0; }
   // The groups that own parts of a keyspace, as this node knows them now; empty if it has been dropped.
   virtual std::vector<GroupId> groups_of(KeyspaceRef keyspace) const = 0;
   // Whether its groups keep a change feed, or are about to.

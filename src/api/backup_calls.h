@@ -222,8 +222,16 @@ struct AskIndex {
   static void fields(auto& self, auto& io) { io(self.keyspace.id, self.keyspace.kind, self.group, self.question); }
 };
 
+// Runs a command of an etcd store (types/etcd/requests.h), and returns its answer.
+struct AskStore {
+  KeyspaceId keyspace;
+  uint16_t number = 0;
+  std::string_view arguments;
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.number, self.arguments); }
+};
+
 // The order is the format.
 using RestoreCall = std::variant<GetState, SubmitCommand, MakeKeyspace, LoadKeys, LoadScripts, CountKeys, LoadLibraries,
-                                 LoadEachKey, DigestKeys, AskIndex>;
+                                 LoadEachKey, DigestKeys, AskIndex, AskStore>;
 
 }  // namespace flux::api

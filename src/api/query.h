@@ -16,11 +16,12 @@ enum class ValueType : uint8_t {
   kSet = 3,
   kSortedSet = 4,
   kStream = 5,
+  kEtcd = 6,  // only in a reserved keyspace (api/system_keys.h)
 };
-constexpr ValueType last_of(ValueType) { return ValueType::kStream; }
+constexpr ValueType last_of(ValueType) { return ValueType::kEtcd; }
 // The name that TYPE returns.
 constexpr std::string_view name_of(ValueType type) {
-  constexpr std::string_view kNames[] = {"string", "hash", "list", "set", "zset", "stream"};
+  constexpr std::string_view kNames[] = {"string", "hash", "list", "set", "zset", "stream", "etcd"};
   return kNames[static_cast<size_t>(type)];
 }
 

@@ -127,6 +127,14 @@ struct BusyKey {
   static void fields(auto& self, auto& io) { io(self.keyspace, self.key, self.requests_per_second); }
 };
 
+// The clients of an etcd store at one node.
+struct StoreClients {
+  std::string keyspace;
+  uint64_t connections = 0;
+  uint64_t watchers = 0;
+  static void fields(auto& self, auto& io) { io(self.keyspace, self.connections, self.watchers); }
+};
+
 // The parts of a report that a SurveyRequest asks for. An empty text means that there is no problem.
 struct NodeDetails {
   std::vector<AuditEvent> audit;  // newest first
@@ -135,11 +143,12 @@ struct NodeDetails {
   std::string unready;
   std::string trial_refusal;
   std::string trial_note;
-  std::string audit_problem;  // these two come unasked
+  std::string audit_problem;  // these three come unasked
   std::string setting_problem;
+  std::vector<StoreClients> stores;
   static void fields(auto& self, auto& io) {
     io(self.audit, self.settings, self.busy_keys, self.unready, self.trial_refusal, self.trial_note, self.audit_problem,
-       self.setting_problem);
+       self.setting_problem, self.stores);
   }
 };
 

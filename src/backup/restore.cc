@@ -5,10 +5,12 @@
 #include <algorithm>
 
 #include "api/key_text.h"
+#include "api/system_keys.h"
 #include "backup/loader.h"
 #include "backup/meter.h"
 #include "backup/unique_check.h"
 #include "backup/whole_restore.h"
+#include "base/log.h"
 
 namespace flux::backup {
 namespace {
@@ -63,10 +65,15 @@ class Restoration {
     for (const auto& [id, keyspace] : source_.keyspaces) {
       const bool is_one_of_all = wanted.empty() && (options_.is_whole || !is_of_streams(keyspace));
       if (!is_one_of_all && keyspace.name != wanted) continue;
+      if (api::is_reserved(keyspace.name) && wanted.empty() && !options_.is_whole) {
+        log::warn("the etcd store {0} is left out; restore it with --keyspace {0}", keyspace.name);
+        continue;
+      }
       const auto has_some = [&](const Slice& slice) { return !overlap(slice.range, range_of(keyspace)).empty(); };
       if (wanted.empty() && !options_.is_whole && std::ranges::none_of(slices_, has_some)) continue;
       transfers_.push_back({.source = &keyspace, .name = options_.as.empty() ? keyspace.name : options_.as});
       const ctrl::Keyspace* const present = state.config().keyspace(transfers_.back().name);
+      FLUX_RETURN_IF_ERROR(check_store(transfers_.back(), present != nullptr));
       if (options_.is_whole && present != nullptr && present->kind != keyspace.kind) {
         return {ErrorCode::kPrecondition, fmt::format("the cluster has a keyspace {} of another kind than the backup; "
                                                       "drop it first",
@@ -88,8 +95,23 @@ class Restoration {
     return bounded(range.start, range.end);
   }
 
+  // An etcd store is one key, so it comes back whole or not at all.
+  Status check_store(const Transfer& transfer, bool is_present) const {
+    if (api::is_reserved(transfer.source->name) != api::is_reserved(transfer.name))
+      return invalid_argument("--as must begin with 'etcd:' for an etcd store, and only for that");
+    if (!api::is_reserved(transfer.name) || options_.is_whole) return {};
+    if (!options_.prefix.empty() || !options_.beside.empty() || options_.until_flush)
+      return invalid_argument("an etcd store is restored whole, without --prefix, --beside and --until-flush");
+    if (!is_present || options_.replaces) return {};
+    return {ErrorCode::kPrecondition,
+            fmt::format("the cluster has the store {}; '--existing replace' replaces all of it, and '--as etcd:NAME' "
+                        "makes another",
+                        transfer.name)};
+  }
+
   bool is_wanted(const ctrl::Keyspace& keyspace) const {
-    return options_.keyspace.empty() ? !is_of_streams(keyspace) : keyspace.name == transfers_[0].source->name;
+    return options_.keyspace.empty() ? !is_of_streams(keyspace) && !api::is_reserved(keyspace.name)
+                                     : keyspace.name == transfers_[0].source->name;
   }
 
   // The stored log lacks the first entries of a new group and the last ones of a removed one. So a FLUSHDB has left a

@@ -38,6 +38,7 @@ class Target {
   Result<api::KeyDigests> digests(api::KeyspaceRef keyspace, const std::vector<std::string>& keys) const;
   Result<index::GroupAnswer> ask_index(api::KeyspaceRef keyspace, GroupId group,
                                        const index::GroupQuestion& question) const;
+  Result<std::string> ask_store(const api::AskStore& command) const { return call(command); }
 
  private:
   static constexpr Micros kPatience = Millis(60'000);

@@ -32,7 +32,8 @@ RoutingMap::RoutingMap(const ctrl::Config& config) : num_(config.num) {
 void RoutingMap::add(const ctrl::Keyspace& keyspace) {
   keyspaces_.emplace(keyspace.id, keyspace.kind);
   // The state of streams has one shard. A keyspace of this name with more is a user's own.
-  const bool is_system = keyspace.name == api::kStreamsKeyspace && keyspace.shards.size() == 1;
+  const bool is_system =
+      (keyspace.name == api::kStreamsKeyspace && keyspace.shards.size() == 1) || api::is_reserved(keyspace.name);
   for (size_t first = 0, last = 0; first < keyspace.shards.size(); first = ++last) {
     const GroupId group = keyspace.shards[first].group;
     while (last + 1 < keyspace.shards.size() && keyspace.shards[last + 1].group == group) ++last;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "api/system_keys.h"
 #include "ctrl/balance.h"
 
 namespace flux::ctrl {
@@ -52,7 +53,7 @@ class Adviser {
   bool split(const Keyspace& keyspace, size_t at) {
     const Shard& shard = keyspace.shards[at];
     const ShardReport* load = report(shard.id);
-    if (!load || !is_free(shard)) return false;
+    if (!load || !is_free(shard) || api::is_reserved(keyspace.name)) return false;
     if (load->bytes < options_.split_bytes && load->operations_per_second < options_.split_operations) return false;
     const std::string_view end = keyspace.end_of(at);
     if (!keyspace.check_boundary(load->middle).ok() || load->middle <= shard.start) return false;

@@ -1,6 +1,7 @@
 // Commands about imports from Redis.
 #include <algorithm>
 
+#include "api/system_keys.h"
 #include "ctrl/transition.h"
 
 namespace flux::ctrl {
@@ -9,6 +10,7 @@ namespace {
 Status check_may_import(const State& state, KeyspaceId id, const NoteImport& command) {
   const Keyspace* const keyspace = state.config().keyspace(id);
   if (keyspace == nullptr) return refuse(ErrorCode::kNotFound, "a keyspace of the import was dropped");
+  FLUX_RETURN_IF_ERROR(api::check_not_reserved(keyspace->name));
   const auto open = state.upkeep.imports.find(id);
   const bool is_open = open != state.upkeep.imports.end();
   if (is_open && open->second.id == command.import.id) return {};

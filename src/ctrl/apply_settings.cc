@@ -1,4 +1,5 @@
 // The commands about quotas and settings.
+#include "api/system_keys.h"
 #include "ctrl/transition.h"
 
 namespace flux::ctrl {
@@ -9,6 +10,9 @@ Status on(Transition& transition, const SetQuota& command) {
   const Keyspace* const keyspace = transition.config().keyspace(wanted.keyspace);
   if (keyspace == nullptr) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", wanted.keyspace);
   if (wanted.rate > kRateMax) return refuse(ErrorCode::kInvalidArgument, "a rate may be at most {}", kRateMax);
+  // A store is one key, and a rate would hold back the renewals of its leases.
+  if (api::is_reserved(keyspace->name) && (wanted.rate > 0u || wanted.keys > 0u))
+    return refuse(ErrorCode::kInvalidArgument, "the quota of an etcd store can limit only its bytes");
   api::KeyspaceQuota& quota = transition.state().quotas[keyspace->id];
   quota = {wanted.bytes.value_or(quota.bytes), wanted.keys.value_or(quota.keys), wanted.rate.value_or(quota.rate)};
   if (quota == api::KeyspaceQuota()) transition.state().quotas.erase(keyspace->id);

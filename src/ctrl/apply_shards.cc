@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "api/slot.h"
+#include "api/system_keys.h"
 #include "ctrl/transition.h"
 
 namespace flux::ctrl {
@@ -39,10 +40,19 @@ Status check_name(std::string_view name) {
   return {};
 }
 
+// A store is one key, so it has one shard.
+Status check_reserved(const CreateKeyspace& command) {
+  FLUX_RETURN_IF_ERROR(check_name(std::string_view(command.name).substr(api::kReservedPrefix.size())));
+  if (command.kind == KeyspaceKind::kRange && command.split_at.empty() && command.name.size() <= kNameBytesMax)
+    return {};
+  return refuse(ErrorCode::kInvalidArgument, "the keyspace of an etcd store is of the kind range, and has one shard");
+}
+
 // Builds the keyspace; its shards have no owners yet.
 Result<Keyspace> make_keyspace(const Transition& transition, const CreateKeyspace& command, KeyspaceId id,
                                ShardId first) {
-  FLUX_RETURN_IF_ERROR(check_name(command.name));
+  const bool is_reserved = api::is_reserved(command.name) && transition.rules() >= kVersion3;
+  FLUX_RETURN_IF_ERROR(is_reserved ? check_reserved(command) : check_name(command.name));
   if (transition.config().keyspace(command.name)) {
     return refuse(ErrorCode::kAlreadyExists, "there is a keyspace {}", command.name);
   }
@@ -135,6 +145,7 @@ Result<std::vector<Task>> replica_changes(Config& planned, const State& state, G
 Status on(Transition& transition, const Split& command) {
   const auto [keyspace, shard] = transition.config().place(command.shard);
   if (!shard) return refuse(ErrorCode::kNotFound, "there is no shard {}", command.shard);
+  FLUX_RETURN_IF_ERROR(api::check_not_reserved(keyspace->name));
   FLUX_RETURN_IF_ERROR(keyspace->check_boundary(command.at));
   const auto at = static_cast<size_t>(shard - keyspace->shards.data());
   const std::string_view end = keyspace->end_of(at);
@@ -213,6 +224,7 @@ Status on(Transition& transition, const DropKeyspace& command) {
 Status on(Transition& transition, const SetFeed& command) {
   const Keyspace* keyspace = transition.config().keyspace(command.keyspace);
   if (!keyspace) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", command.keyspace);
+  FLUX_RETURN_IF_ERROR(api::check_not_reserved(keyspace->name));
   if (!command.limits) {
     transition.state().feeds.erase(keyspace->id);
     return {};
@@ -228,6 +240,7 @@ Status on(Transition& transition, const SetFeed& command) {
 Status on(Transition& transition, const SetEviction& command) {
   const Keyspace* keyspace = transition.config().keyspace(command.keyspace);
   if (!keyspace) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", command.keyspace);
+  FLUX_RETURN_IF_ERROR(api::check_not_reserved(keyspace->name));
   api::EvictionPolicies& policies = transition.state().eviction;
   policies.erase(keyspace->id);
   if (command.policy != api::EvictionPolicy::kNoEviction) policies.emplace(keyspace->id, command.policy);
@@ -237,6 +250,7 @@ Status on(Transition& transition, const SetEviction& command) {
 Status on(Transition& transition, const CreateIndex& command) {
   const Keyspace* keyspace = transition.config().keyspace(command.keyspace);
   if (!keyspace) return refuse(ErrorCode::kNotFound, "there is no keyspace {}", command.keyspace);
+  FLUX_RETURN_IF_ERROR(api::check_not_reserved(keyspace->name));
   api::IndexDefinition index = command.index;
   index.keyspace = keyspace->ref();
   FLUX_RETURN_IF_ERROR(index.check());

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "api/admin_service.h"
+#include "api/system_keys.h"
 #include "client/client.h"
 
 namespace flux::gateway {
@@ -31,7 +32,9 @@ class ClusterInfo final : public api::AdminService {
   Status reachability() const;
 
   void status(api::StatusDone done) override;
-  std::optional<api::KeyspaceRef> keyspace(std::string_view name) const override { return client_.keyspace(name); }
+  std::optional<api::KeyspaceRef> keyspace(std::string_view name) const override {
+    return api::is_reserved(name) ? std::nullopt : client_.keyspace(name);
+  }
   std::vector<GroupId> groups_of(api::KeyspaceRef keyspace) const override {
     return client_.routes().groups_of(keyspace);
   }

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "api/errors.h"
+#include "api/system_keys.h"
 #include "base/log.h"
 #include "base/progress.h"
 #include "kv/collection_format.h"
@@ -121,8 +122,20 @@ class LoopAdminService final : public api::AdminService {
 
   std::optional<api::KeyspaceRef> keyspace(std::string_view name) const override {
     const ctrl::Keyspace* const found = worker_.cluster_state()->config->keyspace(name);
-    return found != nullptr ? std::optional(found->ref()) : std::nullopt;
+    return found != nullptr && !api::is_reserved(name) ? std::optional(found->ref()) : std::nullopt;
   }
+  std::optional<api::KeyspaceRef> reserved_keyspace(std::string_view name) const override {
+    const ctrl::Keyspace* const found = worker_.cluster_state()->config->keyspace(name);
+    return found != nullptr && api::is_reserved(name) ? std::optional(found->ref()) : std::nullopt;
+  }
+  Status check_not_reserved(api::KeyspaceRef keyspace) const override {
+    if (keyspace.kind != api::KeyspaceKind::kRange) return {};
+    const ctrl::Config& config = *worker_.cluster_state()->config;
+    if (config.keyspaces.empty()) return {ErrorCode::kUnavailable, "the node is starting"};
+    const ctrl::Keyspace* const found = config.keyspace(keyspace.id);
+    return found != nullptr ? api::check_not_reserved(found->name) : Status();
+  }
+  uint64_t timeline() const override { return worker_.cluster_state()->upkeep->recoveries; }
 
   std::vector<GroupId> groups_of(api::KeyspaceRef keyspace) const override {
     return worker_.cluster_state()->routes->groups_of(keyspace);
@@ -454,7 +467,7 @@ class LoopAdminService final : public api::AdminService {
     for (const auto& [id, count] : *counts) {
       // The keys of a dropped keyspace are being erased.
       const ctrl::Keyspace* const keyspace = cluster_state.config->keyspace(id);
-      if (keyspace != nullptr) status.keyspaces[keyspace->name] += count;
+      if (keyspace != nullptr && !api::is_reserved(keyspace->name)) status.keyspaces[keyspace->name] += count;
     }
   }
 

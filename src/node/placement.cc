@@ -1,4 +1,5 @@
 #include "node/placement.h"
+#include "api/system_keys.h"
 
 #include <algorithm>
 
@@ -34,7 +35,7 @@ class MapPlacement final : public Placement {
 
   std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) const override {
     const ctrl::Keyspace* const keyspace = config_->keyspace(name);
-    return keyspace != nullptr ? std::optional(keyspace->ref()) : std::nullopt;
+    return keyspace != nullptr && !api::is_reserved(name) ? std::optional(keyspace->ref()) : std::nullopt;
   }
 
   ConfigNum born_of(GroupId group) const override { return config_->group(group)->born; }

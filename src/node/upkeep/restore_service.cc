@@ -13,6 +13,7 @@
 #include "node/upkeep/parts.h"
 #include "node/upkeep/piece_order.h"
 #include "types/answer.h"
+#include "types/etcd/sending.h"
 
 namespace flux::node {
 namespace {
@@ -322,6 +323,17 @@ class RestoreService final : public UpkeepService {
                          if (!reply.status.ok()) return done(reply.status);
                          done(std::string(reply.items.empty() ? "" : reply.items[0].value));
                        });
+  }
+
+  void answer(const api::AskStore& call, api::CallDone done) {
+    const ctrl::Keyspace* const keyspace = parts_.controller.cluster_state()->config->keyspace(call.keyspace);
+    if (keyspace == nullptr) return done(Status(ErrorCode::kUnavailable, "this node does not know the keyspace"));
+    if (!api::is_reserved(keyspace->name) || !types::etcd::is_of_store(call.number))
+      return done(no_command_of_restore());
+    types::etcd::send(parts_.router, {call.number, std::string(call.arguments)}, {.keyspace = keyspace->ref()},
+                      [done = std::move(done)](const Result<std::string_view>& answer, const api::Position&) mutable {
+                        answer.ok() ? done(std::string(*answer)) : done(answer.status());
+                      });
   }
 
   const UpkeepParts parts_;
