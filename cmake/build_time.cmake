@@ -13,7 +13,7 @@ set(FLUX_THROWING flux_base flux_client_blocking flux_env_posix flux_lua flux_ma
   flux_trial fluxsim main_test main_ctl_test settings_fuzz)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # Boost.Beast 1.81 has a `throw` that never runs. Only Clang tolerates it.
-  list(APPEND FLUX_THROWING flux_backup flux_gateway flux_server flux_server_grpc flux_server_http
+  list(APPEND FLUX_THROWING flux_backup flux_gateway flux_server flux_server_etcd flux_server_grpc flux_server_http
     flux_server_resp flux_server_wire flux_upstream gateway_test server_test upstream_test)
 endif()
 

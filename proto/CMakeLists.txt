@@ -34,7 +34,7 @@ flux_proto_library(proto_grpc FILES
 flux_proto_library(proto_fluxkv FILES
   fluxkv/v1/common.proto fluxkv/v1/kv.proto fluxkv/v1/cluster.proto fluxkv/v1/index.proto
   fluxkv/v1/migration.proto google/rpc/status.proto)
-flux_proto_library(proto_etcd FILES etcd/etcd.proto)
+flux_proto_library(proto_etcd FILES etcd/kv.proto etcd/services.proto)
 if(FLUX_TESTS)
   flux_proto_library(proto_testing FILES grpc/testing/empty.proto grpc/testing/messages.proto)
   target_compile_options(proto_testing PRIVATE -O0 -U_FORTIFY_SOURCE)

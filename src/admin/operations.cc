@@ -76,6 +76,57 @@ void describe(StopAnswer& answer, Fields& io) {
   io.field("pauses", answer.pauses);
 }
 
+void describe(EtcdStore& store, Fields& io) {
+  io.title("EtcdStore");
+  io.field("keyspace", store.keyspace);
+  io.field("revision", store.revision);
+  io.field("compacted", store.compacted);
+  io.field("keys", store.keys);
+  io.field("leases", store.leases);
+  io.field("bytes", store.bytes);
+  io.field("importing", store.is_importing);
+  io.field("problem", store.problem);
+  io.list("doors", store.doors, [](EtcdStore::Door& door, Fields& of) {
+    of.title("EtcdDoor");
+    of.field("node", door.node);
+    of.field("connections", door.connections);
+    of.field("watchers", door.watchers);
+  });
+}
+
+void describe(EtcdStoreList& list, Fields& io) {
+  io.title("EtcdStoreList");
+  io.field("stores", list.stores);
+  io.field("missing_nodes", list.missing_nodes);
+}
+
+void describe(EtcdStoreName& name, Fields& io) { io.optional("store", name.store, "Name of the etcd store"); }
+
+void describe(EtcdQuestion& question, Fields& io) {
+  describe(static_cast<EtcdStoreName&>(question), io);
+  io.optional("prefix", question.prefix, "Only the keys that begin so", {.is_key = true, .may_be_empty = true});
+  io.optional("from", question.from, "The field `next` of the page before", {.is_key = true, .may_be_empty = true});
+}
+
+void describe(EtcdContents& contents, Fields& io) {
+  io.title("EtcdContents");
+  io.list("keys", contents.keys, [](EtcdContents::Key& key, Fields& of) {
+    of.title("EtcdKey");
+    of.field("key", key.key, {.is_key = true});
+    of.field("revision", key.revision);
+    of.field("version", key.version);
+    of.field("bytes", key.bytes);
+    of.field("lease", key.lease);
+  });
+  io.field("next", contents.next, {.is_key = true});
+  io.list("leases", contents.leases, [](EtcdContents::Lease& lease, Fields& of) {
+    of.title("EtcdLease");
+    of.field("id", lease.id);
+    of.field("seconds", lease.seconds);
+    of.field("seconds_left", lease.seconds_left);
+  });
+}
+
 void describe(UserName& user, Fields& io) { io.required("name", user.name, "Name of the user"); }
 
 void describe(UserEdit& edit, Fields& io) {

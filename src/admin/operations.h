@@ -60,6 +60,57 @@ struct StopAnswer {
 };
 void describe(StopAnswer& answer, Fields& io);
 
+struct EtcdStore {
+  struct Door {
+    std::string node;
+    uint64_t connections = 0;
+    uint64_t watchers = 0;
+  };
+  std::string keyspace;
+  uint64_t revision = 0;
+  uint64_t compacted = 0;
+  uint64_t keys = 0;
+  uint64_t leases = 0;
+  uint64_t bytes = 0;
+  bool is_importing = false;
+  std::string problem = {};  // why the store has not answered; the numbers are 0 then
+  std::vector<Door> doors = {};
+};
+void describe(EtcdStore& store, Fields& io);
+struct EtcdStoreList {
+  std::vector<EtcdStore> stores;
+  std::vector<std::string> missing_nodes;
+};
+void describe(EtcdStoreList& list, Fields& io);
+struct EtcdStoreName {
+  std::string store = "default";
+};
+void describe(EtcdStoreName& name, Fields& io);
+struct EtcdQuestion : EtcdStoreName {
+  std::string prefix;
+  std::string from;
+};
+void describe(EtcdQuestion& question, Fields& io);
+// The id of a lease is hexadecimal, as etcdctl has it.
+struct EtcdContents {
+  struct Key {
+    std::string key;
+    uint64_t revision = 0;
+    uint64_t version = 0;
+    uint64_t bytes = 0;
+    std::string lease;  // empty: none
+  };
+  struct Lease {
+    std::string id;
+    uint64_t seconds = 0;
+    uint64_t seconds_left = 0;
+  };
+  std::vector<Key> keys = {};
+  std::string next = {};  // for EtcdQuestion::from; empty after the last key
+  std::vector<Lease> leases = {};
+};
+void describe(EtcdContents& contents, Fields& io);
+
 struct UserName {
   std::string name;
 };

@@ -1,5 +1,5 @@
 // Goal: whatever etcd does, a registration comes back and a watcher loses no service.
-#include <etcd/etcd.pb.h>
+#include <etcd/kv.pb.h>
 #include <gtest/gtest.h>
 
 #include "discovery/registration.h"
@@ -13,10 +13,10 @@ namespace {
 class DiscoveryTest : public ::testing::Test {
  protected:
   struct WatchReceiver final : rpc::Receiver {
-    explicit WatchReceiver(etcd::WatchRequest& to) : request(to) {}
+    explicit WatchReceiver(etcdpb::WatchRequest& to) : request(to) {}
     void on_message(std::string_view message) override { request.ParseFromString(std::string(message)); }
     void on_end() override {}
-    etcd::WatchRequest& request;
+    etcdpb::WatchRequest& request;
   };
 
   DiscoveryTest() {
@@ -30,16 +30,16 @@ class DiscoveryTest : public ::testing::Test {
     add("Lease/LeaseKeepAlive", [this](const auto&) { return lease_response(); });
     add("Lease/LeaseRevoke", [this](const auto&) { return keys.clear(), ""; });
     add("KV/Put", [this](const std::string& bytes) {
-      etcd::PutRequest request;
+      etcdpb::PutRequest request;
       EXPECT_TRUE(request.ParseFromString(bytes) && request.lease() == lease && lease != 0);
       keys[request.key()] = request.value();
       return "";
     });
     add("KV/Range", [this](const auto&) {
-      etcd::RangeResponse response;
+      etcdpb::RangeResponse response;
       response.mutable_header()->set_revision(7);
       for (const auto& [key, value] : keys) {
-        etcd::KeyValue& pair = *response.add_kvs();
+        etcdpb::KeyValue& pair = *response.add_kvs();
         pair.set_key(key);
         pair.set_value(value);
       }
@@ -54,14 +54,14 @@ class DiscoveryTest : public ::testing::Test {
   }
 
   std::string lease_response() const {
-    etcd::LeaseResponse response;
+    etcdpb::LeaseResponse response;
     response.set_id(grants);
     response.set_ttl(lease != 0 ? 10 : 0);
     return response.SerializeAsString();
   }
   void send_deletion(const std::string& key) {
-    etcd::WatchResponse response;
-    response.add_events()->set_type(etcd::WatchResponse::Event::DELETE);
+    etcdpb::WatchResponse response;
+    response.add_events()->set_type(etcdpb::Event::DELETE);
     response.mutable_events(0)->mutable_kv()->set_key(key);
     rpc::testing::send_text(*watch, response.SerializeAsString());
     net.run();
@@ -80,7 +80,7 @@ class DiscoveryTest : public ::testing::Test {
   std::map<std::string, std::string> keys;
   int64_t lease = 0;
   int64_t grants = 0;
-  etcd::WatchRequest watched;
+  etcdpb::WatchRequest watched;
   rpc::CallPtr watch;
   std::string seen;  // service and port of each instance
 };
@@ -126,7 +126,7 @@ TEST_F(DiscoveryTest, after_a_compaction_missing_keys_count_for_a_while) {
   const ServiceWatcher watcher = make_watcher();
   net.run();
   keys = {{"/services/a/2", "h:2"}};
-  etcd::WatchResponse compacted;
+  etcdpb::WatchResponse compacted;
   compacted.set_compact_revision(9);
   rpc::testing::send_text(*watch, compacted.SerializeAsString());
   net.run(Millis(1'000));

@@ -1,6 +1,6 @@
 #include "discovery/etcd_client.h"
 
-#include <etcd/etcd.pb.h>
+#include <etcd/services.pb.h>
 #include <fmt/core.h>
 
 namespace flux::discovery {
@@ -18,10 +18,10 @@ EtcdClient::EtcdClient(env::Loop& loop, rpc::Transport transport, EtcdConfig con
 
 void EtcdClient::start(rpc::ClientRequest request, OnMessage on_message) {
   if (config_.user.empty() || token_) return send(std::move(request), std::move(on_message));
-  etcd::AuthenticateRequest login;
+  etcdpb::AuthenticateRequest login;
   login.set_name(config_.user);
   login.set_password(config_.password);
-  const OnMessage logged_in = parsing<etcd::AuthenticateResponse>([this, request, on_message](const auto& response) {
+  const OnMessage logged_in = parsing<etcdpb::AuthenticateResponse>([this, request, on_message](const auto& response) {
     token_ = response.token();
     send(request, on_message);
   });

@@ -1,6 +1,6 @@
 #include "discovery/registration.h"
 
-#include <etcd/etcd.pb.h>
+#include <etcd/kv.pb.h>
 
 #include "base/log.h"
 
@@ -11,8 +11,8 @@ constexpr int64_t kLeaseSeconds = 10;
 constexpr Micros kRenewInterval = Millis(3'000);
 constexpr Micros kPutInterval = Millis(30'000);
 
-etcd::LeaseRequest lease_request(int64_t id) {
-  etcd::LeaseRequest request;
+etcdpb::LeaseRequest lease_request(int64_t id) {
+  etcdpb::LeaseRequest request;
   request.set_id(id);
   return request;
 }
@@ -29,16 +29,16 @@ Registration::Registration(env::Loop& loop, rpc::Transport transport, EtcdConfig
 }
 
 void Registration::renew() {
-  const auto on_lease = [this](const etcd::LeaseResponse& response) {
+  const auto on_lease = [this](const etcdpb::LeaseResponse& response) {
     lease_ = response.ttl() > 0 ? response.id() : 0;
     if (lease_ == 0) return etcd_.fail("the lease is lost");
     if (loop_.now() >= next_put_) return put(0);
     timer_.start(kRenewInterval, [this] { renew(); });
   };
-  if (lease_ != 0) return etcd_.call<etcd::LeaseResponse>("Lease/LeaseKeepAlive", lease_request(lease_), on_lease);
-  etcd::LeaseGrantRequest request;
+  if (lease_ != 0) return etcd_.call<etcdpb::LeaseResponse>("Lease/LeaseKeepAlive", lease_request(lease_), on_lease);
+  etcdpb::LeaseGrantRequest request;
   request.set_ttl(kLeaseSeconds);
-  etcd_.call<etcd::LeaseResponse>("Lease/LeaseGrant", request, on_lease);
+  etcd_.call<etcdpb::LeaseResponse>("Lease/LeaseGrant", request, on_lease);
 }
 
 void Registration::put(size_t index) {
@@ -48,11 +48,11 @@ void Registration::put(size_t index) {
     has_warned_ = false;
     return timer_.start(kRenewInterval, [this] { renew(); });
   }
-  etcd::PutRequest request;
+  etcdpb::PutRequest request;
   request.set_key(instances_[index].key());
   request.set_value(instances_[index].address);
   request.set_lease(lease_);
-  etcd_.call<etcd::Ignored>("KV/Put", request, [this, index](const auto&) { put(index + 1); });
+  etcd_.call<etcdpb::HeaderResponse>("KV/Put", request, [this, index](const auto&) { put(index + 1); });
 }
 
 void Registration::stop(env::Task done) {
@@ -64,7 +64,7 @@ void Registration::stop(env::Task done) {
 
 void Registration::revoke() {
   if (lease_ == 0 || revokes_left_-- == 0) return stopped_();
-  etcd_.call<etcd::Ignored>("Lease/LeaseRevoke", lease_request(lease_), [this](const auto&) { stopped_(); });
+  etcd_.call<etcdpb::HeaderResponse>("Lease/LeaseRevoke", lease_request(lease_), [this](const auto&) { stopped_(); });
 }
 
 void Registration::on_failure(const std::string& why) {

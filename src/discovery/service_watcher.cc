@@ -1,6 +1,6 @@
 #include "discovery/service_watcher.h"
 
-#include <etcd/etcd.pb.h>
+#include <etcd/kv.pb.h>
 
 #include <algorithm>
 #include <boost/json/parse.hpp>
@@ -49,12 +49,12 @@ ServiceWatcher::ServiceWatcher(env::Loop& loop, rpc::Transport transport, EtcdCo
 }
 
 void ServiceWatcher::read() {
-  etcd::RangeRequest request;
+  etcdpb::RangeRequest request;
   select_services(request);
   request.set_limit(kInstancesMax);
-  etcd_.call<etcd::RangeResponse>("KV/Range", request, [this](const etcd::RangeResponse& response) {
+  etcd_.call<etcdpb::RangeResponse>("KV/Range", request, [this](const etcdpb::RangeResponse& response) {
     for (auto& [key, entry] : entries_) entry.is_missing = true;
-    for (const etcd::KeyValue& pair : response.kvs()) put(pair.key(), pair.value());
+    for (const etcdpb::KeyValue& pair : response.kvs()) put(pair.key(), pair.value());
     publish();
     timer_.start(kMissingGrace, [this] {
       std::erase_if(entries_, [](const auto& each) { return each.second.is_missing; });
@@ -65,16 +65,16 @@ void ServiceWatcher::read() {
 }
 
 void ServiceWatcher::watch(int64_t revision) {
-  etcd::WatchRequest request;
+  etcdpb::WatchRequest request;
   select_services(*request.mutable_create_request());
   request.mutable_create_request()->set_start_revision(revision);
-  etcd_.stream<etcd::WatchResponse>("Watch/Watch", request, [this](const etcd::WatchResponse& response) {
+  etcd_.stream<etcdpb::WatchResponse>("Watch/Watch", request, [this](const etcdpb::WatchResponse& response) {
     if (response.compact_revision() != 0) return etcd_.fail("the watched revision is compacted");
     if (response.canceled()) return etcd_.fail("the watch is cancelled: " + response.cancel_reason());
     if (std::exchange(failing_since_, std::nullopt)) log::info("etcd answers again -> following its services");
     age_ = Micros();
     for (const auto& event : response.events()) {
-      if (event.type() == etcd::WatchResponse::Event::PUT) {
+      if (event.type() == etcdpb::Event::PUT) {
         put(event.kv().key(), event.kv().value());
       } else {
         entries_.erase(event.kv().key());

@@ -10,6 +10,7 @@
 #include "doctor/stop_check.h"
 #include "server/change_json.h"
 #include "server/dry_run.h"
+#include "server/etcd_operations.h"
 
 namespace flux::server {
 namespace {
@@ -215,6 +216,15 @@ std::span<const OperatorRow> operator_rows() {
       operator_row<admin::StopQuestion, can_stop>("GET", "/cluster/can-stop", "CanStop", "info",
                                                   "Whether the cluster serves all requests without a node",
                                                   schema_of<admin::StopAnswer>),
+      operator_row<Nothing, list_etcd_stores>("GET", "/cluster/etcd", "ListEtcdStores", "info",
+                                              "The etcd stores, and their clients at each node",
+                                              schema_of<admin::EtcdStoreList>),
+      operator_row<admin::EtcdQuestion, show_etcd_store>(
+          "GET", "/cluster/etcd/contents", "ShowEtcdStore", "flux.cluster",
+          "Some keys of an etcd store, without their values, and its first leases", schema_of<admin::EtcdContents>),
+      operator_row<admin::EtcdStoreName, bump_etcd_revision>("POST", "/etcd/bump", "BumpEtcdRevision", "flux.cluster",
+                                                             "Raises the revision of an etcd store, and compacts there",
+                                                             schema_of<admin::EtcdStore>),
       operator_row<Nothing, list_users>("GET", "/users", "ListUsers", "acl|list",
                                         "The users and their rules, without their secrets"),
       operator_row<admin::UserEdit, edit_user<Exists::kNo>>("POST", "/users/create", "CreateUser", "acl|setuser",

@@ -2,33 +2,12 @@
 // door, and a method of gRPC's Cluster service.
 #pragma once
 
-#include <boost/json/object.hpp>
-
-#include <functional>
 #include <span>
 
-#include "server/access/principal.h"
-#include "server/loop_services.h"
+#include "server/operator_row.h"
 
 namespace flux::server {
 
-struct OperatorRow {
-  using Done = absl::AnyInvocable<void(Result<boost::json::object>)>;
-  struct Call {
-    const LoopServices& services;  // of a node
-    access::Client by;
-  };
-
-  std::string_view method;  // the fields of a GET are the parameters of its query
-  std::string_view path;
-  std::string_view grpc_method;
-  std::string_view right;  // a command of acl/commands.h, which the door checks
-  std::string_view summary;
-  boost::json::object (*request_schema)();
-  boost::json::object (*answer_schema)();  // null: any object
-  // Takes the JSON of the request. `done` may run inside the call.
-  void (*run)(const Call& call, std::string_view request, Done done);
-};
 std::span<const OperatorRow> operator_rows();
 
 }  // namespace flux::server

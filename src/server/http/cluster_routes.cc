@@ -39,7 +39,7 @@ void run_operator_row(const Request& request, const LoopServices& services, Resp
   const OperatorRow& row = *std::ranges::find(operator_rows(), request.path, &OperatorRow::path);
   boost::json::object query;
   // A route without fields takes any query, such as one that defeats a cache.
-  if (!row.request_schema().at("required").get_array().empty()) {
+  if (!row.request_schema().at("properties").get_object().empty()) {
     for (const auto& [name, value] : request.query) query[name] = value;
   }
   row.run({services, request.client}, row.method == "GET" ? serialize(query) : request.body,
@@ -57,8 +57,13 @@ Operation operation_of(const OperatorRow& row) {
                       .is_untimed = true,
                       .answer_schema = row.answer_schema};
   if (row.method == "POST") operation.body_type = "application/json", operation.body_schema = row.request_schema;
-  if (row.request_schema().at("properties").get_object().contains("node"))
-    operation.parameters = {{"query", "node", "Name or id of the node"}};
+  const boost::json::object fields = row.request_schema().at("properties").get_object();
+  if (fields.contains("node")) operation.parameters = {{"query", "node", "Name or id of the node"}};
+  if (fields.contains("prefix")) {
+    operation.parameters = {{"query", "store", "Name of the store"},
+                            {"query", "prefix", "Only the keys that begin so"},
+                            {"query", "from", "The field `next` of the page before"}};
+  }
   return operation;
 }
 

@@ -52,6 +52,7 @@ AuditLine audit_restore(const access::Principal& by, const api::RestoreCall& cal
           [&](const api::LoadScripts&) { return counted("restore/scripts"); },
           [&](const api::LoadKeys& load) { return counted(load.import != 0 ? "import/keys" : "restore/keys"); },
           [&](const api::LoadEachKey&) { return counted("restore/keys"); },
+          [&](const api::AskStore&) { return counted("import/etcd"); },
           [&](const api::GetState&) {
             return by.audit("backup/state", "users and hashes of passwords", Repeats::kCounted);
           },

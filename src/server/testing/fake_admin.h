@@ -24,6 +24,7 @@ class FakeAdmin final : public api::AdminService {
     const auto found = keyspaces.find(name);
     return found != keyspaces.end() ? std::optional(found->second) : std::nullopt;
   }
+  std::optional<api::KeyspaceRef> reserved_keyspace(std::string_view name) const override { return keyspace(name); }
   std::vector<GroupId> groups_of(api::KeyspaceRef) const override { return groups; }
   bool has_feed(api::KeyspaceRef) const override { return feeds; }
   void readiness(api::ChecksDone done) override {

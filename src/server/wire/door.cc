@@ -20,6 +20,7 @@
 #include "server/open_feed.h"
 #include "server/request_timer.h"
 #include "server/wire/visible_keys.h"
+#include "types/etcd/requests.h"
 #include "types/table.h"
 
 namespace flux::server::wire {
@@ -308,6 +309,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
                       std::string_view keyspace) {
     if (login == nullptr) return no_such_login();
     const api::AdminService* const admin = here.services.admin;
+    if (admin != nullptr) FLUX_RETURN_IF_ERROR(admin->check_not_reserved(request.keyspace));
     const bool is_its_name = !keyspace.empty() && admin != nullptr && admin->keyspace(keyspace) == request.keyspace;
     return check(login->principal, request, is_its_name ? keyspace : std::string_view());
   }
@@ -370,6 +372,8 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         lacks_keyspace = !known;
         return known == use->keyspace;
       }
+      const auto* const operation = std::get_if<api::Operation>(&command);
+      if (operation != nullptr && types::etcd::is_of_store(operation->number)) return false;
       const auto* const range = std::get_if<api::DeleteRange>(&command);
       if (range == nullptr) return api::is_for_clients(command);
       const api::KeyRange all = api::keyspace_range(keyspaces.present());  // FLUSHDB

@@ -1,0 +1,244 @@
+// The service Auth. A change edits a copy of the rules and stores that; the store refuses it if the rules were old.
+#include <etcd/services.pb.h>
+
+#include "server/access/secret.h"
+#include "server/etcd/methods.h"
+
+namespace flux::server::etcd {
+namespace {
+
+constexpr uint64_t kWaitingHashesMax = 256;
+
+// Runs `work`, which takes tens of milliseconds, outside the loop, and then `done` with its result.
+void hash_slowly(const CallPtr& call, const auto& work, const auto& done) {
+  Context& context = call->context();
+  if (context.facts.hashes >= kWaitingHashesMax) return call->fail(errors::kTooManyRequests);
+  ++context.facts.hashes;
+  const auto result = std::make_shared<decltype(work())>();
+  context.options.hashing->submit(
+      context.loop, [result, work] { *result = work(); }, [] {},
+      context.lifetime.guard([&context, result, done] { --context.facts.hashes, done(*result); }));
+}
+
+// Gives the outcome of a judgement that rests on the loop's rules, once the store has confirmed them.
+void conclude(const CallPtr& call, rpc::CallStatus status, std::string fields = {}) {
+  call->ask(store::ReadHead(), [call, status = std::move(status), fields = std::move(fields)](store::Nothing&) {
+    is_ok(status) ? call->answer(fields) : call->fail(status);
+  });
+}
+
+void change_rules(const CallPtr& call, absl::FunctionRef<rpc::CallStatus(Rules&)> edit) {
+  if (!call->log_in_as_root()) return;
+  Rules rules = call->context().logins.rules();
+  if (rpc::CallStatus status = edit(rules); !is_ok(status)) return conclude(call, std::move(status));
+  const std::string bytes = write_fields(rules);
+  if (bytes.size() > store::kRulesBytesMax)
+    return conclude(call, Error{rpc::Code::kResourceExhausted, "users and roles may have 4 MiB together"});
+  call->ask(store::SetRules{bytes}, [call](store::Nothing&) { call->answer(); });
+}
+
+// Makes a handler of edit(request, rules).
+template <typename Request, rpc::CallStatus (*edit)(const Request&, Rules&)>
+void handle_change(const CallPtr& call) {
+  Request request;
+  if (call->parse(request)) change_rules(call, [&](Rules& rules) { return edit(request, rules); });
+}
+
+// Makes a handler of edit(request, the hash of its password, rules).
+template <typename Request, rpc::CallStatus (*edit)(const Request&, const std::string&, Rules&)>
+void handle_change_with_password(const CallPtr& call) {
+  Request request;
+  if (!call->parse(request) || !call->log_in_as_root()) return;
+  if (!request.hashedpassword().empty())
+    return call->fail(Error{rpc::Code::kInvalidArgument, "a password cannot be given as a hash"});
+  hash_slowly(
+      call, [password = request.password()] { return access::hash_password(password, {}); },
+      [call, request](const std::string& hash) {
+        change_rules(call, [&](Rules& rules) { return edit(request, hash, rules); });
+      });
+}
+
+// --- Logins
+
+rpc::CallStatus enable(const etcdpb::EmptyRequest&, Rules& rules) {
+  if (!rules.users.contains(kRoot)) return errors::kNoRootUser;
+  if (!rules.users[kRoot].roles.contains(kRoot)) return errors::kNoRootRole;
+  if (!std::exchange(rules.is_enabled, true)) rules.secret = access::random_hex(64);
+  return {};
+}
+
+rpc::CallStatus disable(const etcdpb::EmptyRequest&, Rules& rules) {
+  return rules.is_enabled = false, rpc::CallStatus();
+}
+
+void handle_auth_status(const CallPtr& call) {
+  etcdpb::AuthStatusResponse response;
+  response.set_enabled(call->context().logins.rules().is_enabled);
+  response.set_authrevision(call->context().logins.revision() + 1);
+  conclude(call, {}, response.SerializeAsString());
+}
+
+std::string hash_of_user(const Rules& rules, const std::string& name) {
+  const auto user = rules.users.find(name);
+  return user != rules.users.end() ? user->second.hash : "";
+}
+
+void handle_authenticate(const CallPtr& call) {
+  etcdpb::AuthenticateRequest request;
+  if (!call->parse(request)) return;
+  const Rules& rules = call->context().logins.rules();
+  if (!rules.is_enabled) return conclude(call, errors::kAuthDisabled);
+  const std::vector<std::string> hashes = {hash_of_user(rules, request.name())};
+  etcdpb::AuthenticateResponse response;
+  if (!hashes.front().empty()) response.set_token(rules.make_token(request.name(), call->context().loop.wall_now()));
+  hash_slowly(
+      call, [hashes, password = request.password()] { return access::is_known_password(password, hashes); },
+      [call, fields = response.SerializeAsString()](bool is_right) {
+        is_right ? conclude(call, {}, fields) : conclude(call, errors::kLoginFailed);
+      });
+}
+
+// --- Users
+
+rpc::CallStatus add_user(const etcdpb::AuthUserAddRequest& request, const std::string& hash, Rules& rules) {
+  if (request.name().empty()) return errors::kNoUserName;
+  const User user{.hash = request.options().no_password() ? "" : hash};
+  return rules.users.emplace(request.name(), user).second ? rpc::CallStatus() : errors::kUserExists;
+}
+
+rpc::CallStatus change_password(const etcdpb::AuthUserChangePasswordRequest& request, const std::string& hash,
+                                Rules& rules) {
+  if (!rules.users.contains(request.name())) return errors::kUserNotFound;
+  return rules.users[request.name()].hash = hash, rpc::CallStatus();
+}
+
+rpc::CallStatus delete_user(const etcdpb::AuthUserRequest& request, Rules& rules) {
+  if (rules.is_enabled && request.name() == kRoot) return errors::kInvalidAuthChange;
+  return rules.users.erase(request.name()) > 0 ? rpc::CallStatus() : errors::kUserNotFound;
+}
+
+rpc::CallStatus grant_role(const etcdpb::AuthUserGrantRoleRequest& request, Rules& rules) {
+  if (!rules.users.contains(request.user())) return errors::kUserNotFound;
+  if (request.role() != kRoot && !rules.roles.contains(request.role())) return errors::kRoleNotFound;
+  return rules.users[request.user()].roles.insert(request.role()), rpc::CallStatus();
+}
+
+rpc::CallStatus revoke_role(const etcdpb::AuthUserRevokeRoleRequest& request, Rules& rules) {
+  if (rules.is_enabled && request.name() == kRoot && request.role() == kRoot) return errors::kInvalidAuthChange;
+  if (!rules.users.contains(request.name())) return errors::kUserNotFound;
+  return rules.users[request.name()].roles.erase(request.role()) > 0 ? rpc::CallStatus() : errors::kRoleNotGranted;
+}
+
+void handle_user_get(const CallPtr& call) {
+  etcdpb::AuthUserRequest request;
+  const Rights* const rights = call->parse(request) ? call->log_in() : nullptr;
+  if (rights == nullptr || !call->check_right(rights->is_root() || rights->user() == request.name())) return;
+  const Rules& rules = call->context().logins.rules();
+  if (!rules.users.contains(request.name())) return conclude(call, errors::kUserNotFound);
+  etcdpb::AuthRolesResponse response;
+  for (const std::string& role : rules.users.at(request.name()).roles) response.add_roles(role);
+  conclude(call, {}, response.SerializeAsString());
+}
+
+void handle_user_list(const CallPtr& call) {
+  if (!call->log_in_as_root()) return;
+  etcdpb::AuthUserListResponse response;
+  for (const auto& [name, user] : call->context().logins.rules().users) response.add_users(name);
+  conclude(call, {}, response.SerializeAsString());
+}
+
+// --- Roles
+
+rpc::CallStatus add_role(const etcdpb::AuthRoleAddRequest& request, Rules& rules) {
+  if (request.name().empty()) return errors::kNoRoleName;
+  return rules.roles.try_emplace(request.name()).second ? rpc::CallStatus() : errors::kRoleExists;
+}
+
+rpc::CallStatus delete_role(const etcdpb::AuthRoleRequest& request, Rules& rules) {
+  if (rules.is_enabled && request.role() == kRoot) return errors::kInvalidAuthChange;
+  if (rules.roles.erase(request.role()) == 0) return errors::kRoleNotFound;
+  for (auto& [name, user] : rules.users) user.roles.erase(request.role());
+  return {};
+}
+
+size_t erase_permission(std::vector<Permission>& permissions, std::string_view key, std::string_view end) {
+  return std::erase_if(permissions, [&](const Permission& each) { return each.key == key && each.end == end; });
+}
+
+rpc::CallStatus grant_permission(const etcdpb::AuthRoleGrantPermissionRequest& request, Rules& rules) {
+  const etcdpb::Permission& wanted = request.perm();
+  if (!request.has_perm() || !etcdpb::Permission::Type_IsValid(wanted.permtype())) return errors::kNoPermissionGiven;
+  if (!rules.roles.contains(request.name())) return errors::kRoleNotFound;
+  std::vector<Permission>& permissions = rules.roles[request.name()];
+  erase_permission(permissions, wanted.key(), wanted.range_end());
+  permissions.insert(std::ranges::upper_bound(permissions, wanted.key(), {}, &Permission::key),
+                     {wanted.key(), wanted.range_end(), static_cast<Use>(wanted.permtype())});
+  return {};
+}
+
+rpc::CallStatus revoke_permission(const etcdpb::AuthRoleRevokePermissionRequest& request, Rules& rules) {
+  if (!rules.roles.contains(request.role())) return errors::kRoleNotFound;
+  const size_t erased = erase_permission(rules.roles[request.role()], request.key(), request.range_end());
+  return erased > 0 ? rpc::CallStatus() : errors::kPermissionNotGranted;
+}
+
+void handle_role_get(const CallPtr& call) {
+  etcdpb::AuthRoleRequest request;
+  const Rights* const rights = call->parse(request) ? call->log_in() : nullptr;
+  if (rights == nullptr || !call->check_right(rights->is_root() || rights->has_role(request.role()))) return;
+  const Rules& rules = call->context().logins.rules();
+  if (!rules.roles.contains(request.role())) return conclude(call, errors::kRoleNotFound);
+  etcdpb::AuthRoleGetResponse response;
+  for (const Permission& each : rules.roles.at(request.role())) {
+    etcdpb::Permission& permission = *response.add_perm();
+    permission.set_permtype(static_cast<etcdpb::Permission::Type>(each.use));
+    permission.set_key(each.key);
+    permission.set_range_end(each.end);
+  }
+  conclude(call, {}, response.SerializeAsString());
+}
+
+void handle_role_list(const CallPtr& call) {
+  if (!call->log_in_as_root()) return;
+  etcdpb::AuthRolesResponse response;
+  for (const auto& [name, permissions] : call->context().logins.rules().roles) response.add_roles(name);
+  conclude(call, {}, response.SerializeAsString());
+}
+
+template <typename Request, rpc::CallStatus (*edit)(const Request&, Rules&)>
+Method change_method(std::string_view path, std::string_view route) {
+  return method<Request, etcdpb::HeaderResponse>(path, route, handle_change<Request, edit>);
+}
+
+}  // namespace
+
+Methods auth_methods() {
+  using namespace etcdpb;  // NOLINT(google-build-using-namespace)
+  return {
+      change_method<EmptyRequest, enable>("/etcdserverpb.Auth/AuthEnable", "auth/enable"),
+      change_method<EmptyRequest, disable>("/etcdserverpb.Auth/AuthDisable", "auth/disable"),
+      method<EmptyRequest, AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", "auth/status", handle_auth_status),
+      method<AuthenticateRequest, AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", "auth/authenticate",
+                                                        handle_authenticate),
+      method<AuthUserAddRequest, HeaderResponse>("/etcdserverpb.Auth/UserAdd", "auth/user/add",
+                                                 handle_change_with_password<AuthUserAddRequest, add_user>),
+      method<AuthUserChangePasswordRequest, HeaderResponse>(
+          "/etcdserverpb.Auth/UserChangePassword", "auth/user/changepw",
+          handle_change_with_password<AuthUserChangePasswordRequest, change_password>),
+      change_method<AuthUserRequest, delete_user>("/etcdserverpb.Auth/UserDelete", "auth/user/delete"),
+      change_method<AuthUserGrantRoleRequest, grant_role>("/etcdserverpb.Auth/UserGrantRole", "auth/user/grant"),
+      change_method<AuthUserRevokeRoleRequest, revoke_role>("/etcdserverpb.Auth/UserRevokeRole", "auth/user/revoke"),
+      method<AuthUserRequest, AuthRolesResponse>("/etcdserverpb.Auth/UserGet", "auth/user/get", handle_user_get),
+      method<EmptyRequest, AuthUserListResponse>("/etcdserverpb.Auth/UserList", "auth/user/list", handle_user_list),
+      change_method<AuthRoleAddRequest, add_role>("/etcdserverpb.Auth/RoleAdd", "auth/role/add"),
+      change_method<AuthRoleRequest, delete_role>("/etcdserverpb.Auth/RoleDelete", "auth/role/delete"),
+      change_method<AuthRoleGrantPermissionRequest, grant_permission>("/etcdserverpb.Auth/RoleGrantPermission",
+                                                                      "auth/role/grant"),
+      change_method<AuthRoleRevokePermissionRequest, revoke_permission>("/etcdserverpb.Auth/RoleRevokePermission",
+                                                                        "auth/role/revoke"),
+      method<AuthRoleRequest, AuthRoleGetResponse>("/etcdserverpb.Auth/RoleGet", "auth/role/get", handle_role_get),
+      method<EmptyRequest, AuthRolesResponse>("/etcdserverpb.Auth/RoleList", "auth/role/list", handle_role_list),
+  };
+}
+
+}  // namespace flux::server::etcd

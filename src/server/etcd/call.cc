@@ -1,0 +1,91 @@
+#include "server/etcd/call.h"
+
+namespace flux::server::etcd {
+
+void Call::start(Context& context, ExchangePtr exchange, std::string_view request, Handler handler) {
+  if (request.size() > context.options.tuning.request_bytes_max) return exchange->finish(errors::kRequestTooLarge);
+  if (exchange->caller().wants_leader && !context.facts.has_leader) return exchange->finish(errors::kNoLeader);
+  std::make_shared<Call>(context, std::move(exchange), request, std::move(handler))->run();
+}
+
+void Call::run() {
+  context_.logins.check_keyspace();
+  rules_ = context_.logins.revision();
+  handler_(shared_from_this());
+}
+
+void Call::run_with_new_rules() {
+  constexpr uint32_t kRefreshesMax = 100;
+  if (++refreshes_ > kRefreshesMax) return fail(errors::kTooManyRequests);
+  Logins::Refreshed again = [self = shared_from_this()](const rpc::CallStatus& status) {
+    if (!is_ok(status)) return self->fail(status);
+    if (self->exchange_->is_open()) self->run();
+  };
+  is_serializable_ ? context_.logins.catch_up(std::move(again)) : context_.logins.refresh(std::move(again));
+}
+
+bool Call::parse(google::protobuf::MessageLite& request) {
+  if (request.ParseFromString(request_)) return true;
+  return fail(errors::kMalformed), false;
+}
+
+void Call::deny(rpc::CallStatus why) { refreshes_ > 0 ? fail(std::move(why)) : run_with_new_rules(); }
+
+const Rights* Call::log_in() {
+  rpc::CallStatus why;
+  const Rights* const rights = context_.logins.identify(exchange_->caller(), why);
+  if (rights == nullptr) deny(std::move(why));
+  return rights;
+}
+
+bool Call::log_in_as_root() {
+  const Rights* const rights = log_in();
+  return rights != nullptr && check_right(rights->is_root());
+}
+
+bool Call::check_right(bool has_it) {
+  if (!has_it) deny(errors::kDenied);
+  return has_it;
+}
+
+void Call::check_leases(std::vector<int64_t> ids, Use use, env::Task then) {
+  if (!ids.empty() && log_in()->is_root()) ids.clear();
+  check_lease_keys(std::move(ids), "", use, std::move(then));
+}
+
+void Call::check_lease_keys(std::vector<int64_t> ids, const std::string& from, Use use, env::Task then) {
+  if (ids.empty()) return then();
+  const store::ReadLease read{.id = ids.back(), .keys_from = from};
+  try_ask(read, [this, ids = std::move(ids), use, then = std::move(then)](const Outcome& outcome,
+                                                                          store::LeasePage& page) mutable {
+    if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return fail(outcome.status);
+    const Rights* const rights = log_in();
+    const auto is_allowed = [&](const std::string& key) { return rights->allows(use, {key}); };
+    if (rights == nullptr || !check_right(std::ranges::all_of(page.keys, is_allowed))) return;
+    if (!page.has_more) ids.pop_back();
+    check_lease_keys(std::move(ids), page.has_more ? page.keys.back() + '\0' : "", use, std::move(then));
+  });
+}
+
+bool Call::note(const Outcome& outcome) {
+  if (outcome.refusal == store::Refusal::kOldRules) return run_with_new_rules(), false;
+  newest_ = outcome;
+  return true;
+}
+
+bool Call::hold(size_t bytes, size_t instead_of) {
+  constexpr size_t kSmallAnswerBytes = 8_MiB;
+  share_.set(held_bytes_ += bytes - instead_of);
+  if (held_bytes_ <= kSmallAnswerBytes || !share_.is_budget_exceeded()) return true;
+  return fail(errors::kTooManyRequests), false;
+}
+
+void Call::answer(std::string_view fields) {
+  const std::string first = header();
+  exchange_->begin_message(first.size() + fields.size());
+  exchange_->append(first);
+  exchange_->append(fields);
+  exchange_->finish({});
+}
+
+}  // namespace flux::server::etcd

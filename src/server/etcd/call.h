@@ -1,0 +1,98 @@
+// A request while its handler works on it. If the handler has judged the client's rights by old rules, it runs again.
+#pragma once
+
+#include <google/protobuf/message_lite.h>
+
+#include "server/etcd/context.h"
+
+namespace flux::server::etcd {
+
+class Call;
+using CallPtr = std::shared_ptr<Call>;
+
+class Call final : public std::enable_shared_from_this<Call> {
+ public:
+  using Handler = std::function<void(const CallPtr&)>;
+  static void start(Context& context, ExchangePtr exchange, std::string_view request, Handler handler);
+  Call(Context& context, ExchangePtr exchange, std::string_view request, Handler handler)
+      : context_(context), exchange_(std::move(exchange)), request_(request), handler_(std::move(handler)) {}
+
+  Context& context() const { return context_; }
+  const ExchangePtr& exchange() const { return exchange_; }
+
+  // After false or null, these have ended the call or will run the handler again.
+  bool parse(google::protobuf::MessageLite& request);
+  const Rights* log_in();
+  bool log_in_as_root();
+  bool check_right(bool has_it);
+
+  // Ends the call with an error that follows from the rules, unless there are newer ones.
+  void deny(rpc::CallStatus why);
+  // Runs `then` if the client may use all keys of these leases so. REQUIRES: log_in() has succeeded.
+  void check_leases(std::vector<int64_t> ids, Use use, env::Task then);
+
+  // Sends a command whose rights the handler has judged, and calls done(const Outcome&, Answer&).
+  template <typename Request>
+  void try_ask(const Request& request, auto done) {
+    context_.link.ask(
+        request, {.rules = rules_, .is_serializable = is_serializable_, .deadline = deadline()},
+        [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
+          if (self->note(outcome)) done(outcome, answer);
+        });
+  }
+  // The same, but an error ends the call, and a success calls done(Answer&).
+  template <typename Request>
+  void ask(const Request& request, auto done) {
+    try_ask(request, [this, done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
+      outcome.ok() ? done(answer) : fail(outcome.status);
+    });
+  }
+  // As ask(), for the reads that complete an answer. The handler does not run again, and the header stays.
+  template <typename Request>
+  void ask_more(const Request& request, auto done) {
+    context_.link.ask(
+        request, {.is_serializable = is_serializable_, .deadline = deadline()},
+        [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
+          if (!outcome.ok()) return self->fail(outcome.status);
+          if (self->exchange_->is_open()) done(answer);
+        });
+  }
+  void set_serializable(bool is) { is_serializable_ = is; }
+  // For a request that needs no right.
+  void ignore_rules() { rules_.reset(); }
+  // Notes a change of the memory that the answer takes. Returns false if it has ended the call, for lack of room.
+  bool hold(size_t bytes, size_t instead_of);
+  size_t held_bytes() const { return held_bytes_; }
+  // From now on no error may say that nothing has changed.
+  void note_written() { has_written_ = true; }
+
+  // The outcome of the last ask(), and the field `header` that follows from it.
+  const Outcome& newest() const { return newest_; }
+  std::string header() const { return context_.header(newest_.head.revision, newest_.position.term); }
+  // Ends the call with a response, which gets the header.
+  void answer(const google::protobuf::MessageLite& response) { answer(response.SerializeAsString()); }
+  void answer(std::string_view fields = {});
+  void fail(rpc::CallStatus why) { exchange_->finish(has_written_ ? errors::kTimedOut : std::move(why)); }
+
+ private:
+  MonoTime deadline() const { return exchange_->caller().deadline; }
+  void run();
+  void run_with_new_rules();
+  // Returns false if the handler runs again.
+  bool note(const Outcome& outcome);
+  void check_lease_keys(std::vector<int64_t> ids, const std::string& from, Use use, env::Task then);
+
+  Context& context_;
+  const ExchangePtr exchange_;
+  const std::string request_;
+  const Handler handler_;
+  std::optional<uint64_t> rules_;  // the revision by which the handler runs
+  size_t held_bytes_ = 0;
+  ByteShare share_{context_.options.waiting_bytes};
+  uint32_t refreshes_ = 0;
+  bool is_serializable_ = false;
+  bool has_written_ = false;
+  Outcome newest_;
+};
+
+}  // namespace flux::server::etcd

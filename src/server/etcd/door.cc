@@ -1,0 +1,162 @@
+#include "server/etcd/door.h"
+
+#include "rpc/connection.h"
+#include "rpc/server.h"
+#include "server/etcd/json_connection.h"
+#include "server/etcd/keeper.h"
+#include "server/etcd/methods.h"
+#include "server/etcd/shared_port.h"
+
+namespace flux::server::etcd {
+namespace {
+
+// One connection of Kubernetes has a stream for each of its watches.
+constexpr uint32_t kStreamsMax = 100'000;
+// Clients of etcd may ping every 5 seconds, and their timers are not exact.
+constexpr Micros kPingInterval = Millis(4'000);
+// A slightly larger request than the limit gets etcd's error, and not that of gRPC.
+constexpr size_t kMessageSlackBytes = 512_KiB;
+
+class GrpcExchange final : public Exchange {
+ public:
+  GrpcExchange(rpc::CallPtr call, const ByteBudget* budget)
+      : Exchange(caller_of(*call)), call_(std::move(call)), budget_(budget) {}
+
+  bool is_open() const override { return call_->is_open(); }
+  void begin_message(size_t size) override {
+    // Each stream may keep one answer that its client does not read, and there may be many streams.
+    const bool lacks_room = size > ByteShare::kSmallBytes && budget_ != nullptr && budget_->is_exceeded();
+    lacks_room ? call_->finish(Error{rpc::Code::kUnavailable, "too many answers wait to be read"})
+               : call_->begin_message(size);
+  }
+  void append(std::string_view bytes) override { call_->append(bytes); }
+  void flush() override { call_->flush(); }
+  void finish(rpc::CallStatus status) override { call_->finish(std::move(status)); }
+  bool is_writable() const override { return call_->is_writable(); }
+  void when_writable(env::Task task) override { call_->when_writable(std::move(task)); }
+
+ private:
+  static Caller caller_of(const rpc::Call& call) {
+    Caller caller{.certified_name = call.peer_name(),
+                  .wants_leader = call.metadata("hasleader") == "true",
+                  .deadline = call.deadline()};
+    caller.set_token(call.metadata("token").value_or(call.metadata("authorization").value_or("")));
+    caller.set_address(call.peer_address());
+    return caller;
+  }
+
+  const rpc::CallPtr call_;
+  const ByteBudget* const budget_;
+};
+
+rpc::Methods grpc_methods(Context& context) {
+  rpc::Methods methods;
+  const auto exchange_of = [&context](rpc::CallPtr call) {
+    return std::make_shared<GrpcExchange>(std::move(call), context.options.waiting_bytes);
+  };
+  for (const Method& each : all_methods()) {
+    rpc::Method& method = methods[std::string(each.path)];
+    if (each.handle != nullptr) {
+      method.take = [=, &context](const rpc::CallPtr& call, std::string_view request) {
+        Call::start(context, exchange_of(call), request, each.handle);
+      };
+    } else {
+      method.receive = [=, &context](rpc::Call& call) { return each.receive(context, exchange_of(&call)); };
+    }
+  }
+  return methods;
+}
+
+class EtcdDoor final : public Door {
+ public:
+  EtcdDoor(env::Network& network, const std::vector<LoopServices>& services, DoorOptions options)
+      : options_(std::move(options)),
+        port_(network, std::bind_front(&EtcdDoor::accept_json, this, true), options_.connections_max) {
+    for (const LoopServices& each : services) per_loop_.emplace_back(each, options_, facts_);
+    keeper_.emplace(per_loop_.front().context);
+  }
+
+  ~EtcdDoor() override {
+    for (PerLoop& here : per_loop_) {
+      here.context.lifetime.end();
+      for (const auto& [id, connection] : here.connections) connection->abandon();
+    }
+  }
+
+  Status listen() {
+    std::vector<rpc::Server::PerLoop> loops;
+    for (PerLoop& here : per_loop_)
+      loops.push_back({.loop = &here.context.loop, .methods = grpc_methods(here.context)});
+    FLUX_TRY(grpc_, rpc::Server::open(port_, std::move(loops),
+                                      {.listen = options_.listen,
+                                       .connections_max = options_.connections_max,
+                                       .message_bytes_max = options_.tuning.request_bytes_max + kMessageSlackBytes,
+                                       .streams_max = kStreamsMax,
+                                       .ping_interval = kPingInterval,
+                                       .checks_headers = false,
+                                       .waiting_bytes = options_.waiting_bytes}));
+    Context& first = per_loop_.front().context;
+    first.loop.post(first.lifetime.guard([this] { keeper_->start(); }));
+    return {};
+  }
+
+  Status serve_pages(env::Network& network, const env::Address& address) override {
+    FLUX_TRY(page_listeners_.emplace_back(),
+             network.listen({&per_loop_.front().context.loop}, address, rpc::Connection::stream_options(),
+                            std::bind_front(&EtcdDoor::accept_json, this, false)));
+    return {};
+  }
+
+  env::Address local() const override { return grpc_->local(); }
+  api::StoreClients clients() const override {
+    return {options_.keyspace, grpc_->stats().connections + json_connections_, facts_.watchers};
+  }
+
+  void drain(env::Task done) override {
+    is_draining_ = true;
+    grpc_->drain(std::move(done));
+    for (PerLoop& here : per_loop_) here.context.loop.post([&here] { here.context.streams.end_all(); });
+  }
+
+ private:
+  struct PerLoop {
+    PerLoop(const LoopServices& services, const DoorOptions& options, Facts& facts)
+        : context(services, options, facts) {}
+    Context context;
+    std::map<uint64_t, std::shared_ptr<JsonConnection>> connections;
+    uint64_t next_id = 0;
+  };
+
+  void accept_json(bool has_api, env::Loop& loop, std::unique_ptr<env::Stream> stream) {
+    if (json_connections_ >= options_.connections_max || is_draining_)
+      return;  // this drops the stream and so closes it
+    ++json_connections_;
+    PerLoop& here = *std::ranges::find(per_loop_, &loop, [](const PerLoop& each) { return &each.context.loop; });
+    const uint64_t id = here.next_id++;
+    here.connections[id] = JsonConnection::start(here.context, std::move(stream), has_api, [this, &here, id] {
+      --json_connections_;
+      here.connections.erase(id);
+    });
+  }
+
+  const DoorOptions options_;
+  Facts facts_;
+  std::deque<PerLoop> per_loop_;
+  std::optional<Keeper> keeper_;
+  std::atomic<size_t> json_connections_ = 0;
+  std::atomic<bool> is_draining_ = false;
+  SharedPort port_;
+  std::unique_ptr<rpc::Server> grpc_;
+  std::vector<std::unique_ptr<env::Listener>> page_listeners_;
+};
+
+}  // namespace
+
+Result<std::unique_ptr<Door>> Door::open(env::Network& network, const std::vector<LoopServices>& services,
+                                         DoorOptions options) {
+  auto door = std::make_unique<EtcdDoor>(network, services, std::move(options));
+  FLUX_RETURN_IF_ERROR(door->listen());
+  return std::unique_ptr<Door>(std::move(door));
+}
+
+}  // namespace flux::server::etcd

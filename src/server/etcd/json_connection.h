@@ -1,0 +1,22 @@
+// An HTTP/1.1 connection of an etcd door. It takes one request at a time. The HTTP door's connections do not serve
+// here: they judge FluxKV's users, and end a client that is silent or slow for some seconds, as a watcher may be.
+#pragma once
+
+#include <functional>
+#include <memory>
+
+#include "server/etcd/context.h"
+
+namespace flux::server::etcd {
+
+class JsonConnection {
+ public:
+  // The caller keeps the connection until `on_closed`. `has_api`: false for a port that serves only the pages.
+  static std::shared_ptr<JsonConnection> start(Context& context, std::unique_ptr<env::Stream> stream, bool has_api,
+                                               std::function<void()> on_closed);
+  virtual ~JsonConnection() = default;
+  // Closes it at once, and calls nobody.
+  virtual void abandon() = 0;
+};
+
+}  // namespace flux::server::etcd

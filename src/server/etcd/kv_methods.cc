@@ -1,0 +1,199 @@
+// The service KV. A put and a deletion are transactions of one step.
+#include "server/etcd/methods.h"
+#include "server/etcd/response.h"
+#include "server/etcd/txn_form.h"
+#include "server/etcd/wire.h"
+
+namespace flux::server::etcd {
+namespace {
+
+Response range_response(std::string_view header, const std::shared_ptr<Listing>& listing) {
+  Response response;
+  response.add(header);
+  response.add_items(2, listing);
+  std::string rest;
+  wire::add_number(rest, 3, listing->has_more() ? 1 : 0);
+  wire::add_number(rest, 4, listing->count());
+  response.add(rest);
+  return response;
+}
+
+void handle_range(const CallPtr& call) {
+  etcdpb::RangeRequest request;
+  if (!call->parse(request)) return;
+  if (rpc::CallStatus status = check_form(request); !is_ok(status)) return call->fail(std::move(status));
+  call->set_serializable(request.serializable());
+  const Rights* const rights = call->log_in();
+  if (rights == nullptr || !call->check_right(rights->allows(Use::kRead, range_of(request)))) return;
+  const store::Get first = Listing::first_page_of(request);
+  call->ask(
+      store::ReadKeys{.range = first.range, .revision = first.revision, .limit = first.limit, .values = first.values},
+      [call, request](store::KeyPage& page) mutable {
+        const auto listing = std::make_shared<Listing>(call, std::move(request), page.before);
+        listing->run(std::move(page), [call, listing] { range_response(call->header(), listing).send(call); });
+      });
+}
+
+// Runs a transaction, completes the lists that its steps return, and then answers.
+class TxnCall final : public std::enable_shared_from_this<TxnCall> {
+ public:
+  // `is_plain`: the client has sent only the one operation, and gets only its response.
+  TxnCall(CallPtr call, bool is_plain) : call_(std::move(call)), is_plain_(is_plain) {}
+  etcdpb::TxnRequest& request() { return request_; }
+
+  void start() {
+    rpc::CallStatus status = check_form(request_, call_->context().options.tuning.txn_operations_max);
+    if (!is_ok(status)) return call_->fail(std::move(status));
+    store::Txn txn = txn_of(request_);
+    const Rights* const rights = call_->log_in();
+    if (rights == nullptr || !call_->check_right(rights->is_root() || is_allowed(txn, *rights))) return;
+    if (rights->is_root()) return send(txn);
+    // A client that shares a lease could otherwise keep its owner from revoking it.
+    std::vector<int64_t> leases = leases_of(txn);
+    call_->check_leases(std::move(leases), Use::kWrite,
+                        [self = shared_from_this(), txn = std::move(txn)] { self->send(txn); });
+  }
+
+ private:
+  void send(const store::Txn& txn) {
+    Facts& facts = call_->context().facts;
+    const uint16_t number = txn.number();
+    if (number == store::Txn::kPutting && call_->context().is_over_quota())
+      return facts.lacks_space = true, call_->fail(errors::kNoSpace);
+    call_->set_serializable(is_serializable(request_));
+    call_->try_ask(
+        txn, [self = shared_from_this(), number, &facts](const Outcome& outcome, store::Txn::Answer& results) {
+          const bool lacks_space = outcome.error == ErrorCode::kOutOfMemory || outcome.error == ErrorCode::kNoSpace;
+          if (number == store::Txn::kPutting && facts.lacks_space != lacks_space) facts.lacks_space = lacks_space;
+          if (!outcome.ok()) return self->call_->fail(outcome.status);
+          if (number != store::Txn::kReading) self->call_->note_written(), facts.bytes = outcome.head.bytes;
+          self->results_ = std::move(results);
+          self->note_steps(self->request_);
+          self->listings_.resize(self->results_.size());
+          self->complete_lists();
+        });
+  }
+
+  void note_steps(const etcdpb::TxnRequest& block) {
+    const bool has_succeeded = results_[steps_.size()].has_succeeded;
+    steps_.push_back(nullptr);
+    for (const etcdpb::RequestOp& operation : has_succeeded ? block.success() : block.failure())
+      operation.has_request_txn() ? note_steps(operation.request_txn()) : steps_.push_back(&operation);
+  }
+
+  // The keys that a step returns, if any.
+  static std::optional<etcdpb::RangeRequest> list_of(const etcdpb::RequestOp* operation) {
+    if (operation == nullptr) return std::nullopt;
+    if (operation->has_request_range()) return operation->request_range();
+    const etcdpb::DeleteRangeRequest& erase = operation->request_delete_range();
+    if (!operation->request_put().prev_kv() && !erase.prev_kv()) return std::nullopt;
+    etcdpb::RangeRequest previous;
+    previous.set_key(erase.prev_kv() ? erase.key() : operation->request_put().key());
+    previous.set_range_end(erase.range_end());
+    return previous;
+  }
+
+  void complete_lists() {
+    for (; next_ < steps_.size(); ++next_) {
+      std::optional<etcdpb::RangeRequest> list = list_of(steps_[next_]);
+      if (!list || listings_[next_] != nullptr) continue;
+      const auto listing = listings_[next_] =
+          std::make_shared<Listing>(call_, *std::move(list), results_[next_].before);
+      // Most lists are complete at once, and must not deepen the stack.
+      is_in_loop_ = true;
+      listing->run(std::exchange(results_[next_].page, std::nullopt), [self = shared_from_this()] {
+        if (!std::exchange(self->is_in_loop_, false)) self->complete_lists();
+      });
+      if (std::exchange(is_in_loop_, false)) return;
+    }
+    size_t place = is_plain_ ? 1 : 0;
+    (is_plain_ ? step_response(call_->header(), place) : block_response(call_->header(), request_, place)).send(call_);
+  }
+
+  Response step_response(std::string_view header, size_t place) const {
+    if (steps_[place]->has_request_range()) return range_response(header, listings_[place]);
+    std::string fields(header);
+    wire::add_number(fields, 2, results_[place].deleted);
+    Response response;
+    response.add(fields);
+    response.add_items(steps_[place]->has_request_put() ? 2 : 3, listings_[place]);
+    return response;
+  }
+
+  Response block_response(std::string_view header, const etcdpb::TxnRequest& block, size_t& place) const {
+    const bool has_succeeded = results_[place++].has_succeeded;
+    std::string fields(header);
+    wire::add_number(fields, 2, has_succeeded ? 1 : 0);
+    Response response;
+    response.add(fields);
+    for (const etcdpb::RequestOp& operation : has_succeeded ? block.success() : block.failure()) {
+      std::string revision, inner_header;
+      if (!operation.has_request_txn()) wire::add_number(revision, 3, results_[place].revision);
+      wire::add_bytes(inner_header, 1, revision);
+      Response wrapped;  // a ResponseOp has the field numbers of a RequestOp
+      wrapped.add_message(static_cast<unsigned>(operation.request_case()),
+                          operation.has_request_txn() ? block_response(inner_header, operation.request_txn(), place)
+                                                      : step_response(inner_header, place++));
+      response.add_message(3, std::move(wrapped));
+    }
+    return response;
+  }
+
+  const CallPtr call_;
+  const bool is_plain_;
+  etcdpb::TxnRequest request_;
+  store::Txn::Answer results_;
+  // These have an element for each result.
+  std::vector<const etcdpb::RequestOp*> steps_;  // null for a block
+  std::vector<std::shared_ptr<Listing>> listings_;
+  size_t next_ = 0;
+  bool is_in_loop_ = false;
+};
+
+void handle_txn(const CallPtr& call) {
+  const auto txn = std::make_shared<TxnCall>(call, false);
+  if (call->parse(txn->request())) txn->start();
+}
+
+void handle_put(const CallPtr& call) {
+  const auto txn = std::make_shared<TxnCall>(call, true);
+  if (call->parse(*txn->request().add_success()->mutable_request_put())) txn->start();
+}
+
+void handle_delete_range(const CallPtr& call) {
+  const auto txn = std::make_shared<TxnCall>(call, true);
+  if (call->parse(*txn->request().add_success()->mutable_request_delete_range())) txn->start();
+}
+
+void answer_when_freed(const CallPtr& call, const store::Head& head) {
+  if (!head.has_history_to_free() || !call->exchange()->is_open()) return call->answer();
+  call->context().link.ask(store::Tick(), {}, [call](const Outcome& outcome, store::Nothing&) {
+    outcome.ok() ? answer_when_freed(call, outcome.head) : call->fail(errors::kTimedOut);
+  });
+}
+
+void handle_compact(const CallPtr& call) {
+  etcdpb::CompactionRequest request;
+  if (!call->parse(request) || !call->log_in_as_root()) return;
+  // The operator of a full store compacts it to get space, and should not wait a minute for that.
+  const bool frees_now = request.physical() || call->context().facts.lacks_space;
+  call->ask(store::Compact{request.revision(), frees_now}, [call, frees_now](store::Nothing&) {
+    frees_now ? answer_when_freed(call, call->newest().head) : call->answer();
+  });
+}
+
+}  // namespace
+
+Methods kv_methods() {
+  using namespace etcdpb;  // NOLINT(google-build-using-namespace)
+  return {
+      method<RangeRequest, RangeResponse>("/etcdserverpb.KV/Range", "kv/range", handle_range),
+      method<PutRequest, PutResponse>("/etcdserverpb.KV/Put", "kv/put", handle_put),
+      method<DeleteRangeRequest, DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", "kv/deleterange",
+                                                      handle_delete_range),
+      method<TxnRequest, TxnResponse>("/etcdserverpb.KV/Txn", "kv/txn", handle_txn),
+      method<CompactionRequest, HeaderResponse>("/etcdserverpb.KV/Compact", "kv/compaction", handle_compact),
+  };
+}
+
+}  // namespace flux::server::etcd

@@ -1,0 +1,151 @@
+// The service Lease.
+#include <etcd/kv.pb.h>
+
+#include "server/etcd/methods.h"
+
+namespace flux::server::etcd {
+namespace {
+
+constexpr int64_t kLeaseSecondsMin = 2;
+
+void handle_grant(const CallPtr& call) {
+  etcdpb::LeaseGrantRequest request;
+  if (!call->parse(request) || call->log_in() == nullptr) return;
+  if (request.ttl() > store::kLeaseSecondsMax) return call->fail(errors::kLongLease);
+  if (call->context().is_over_quota()) return call->fail(errors::kNoSpace);
+  const store::Grant grant{
+      .id = request.id() != 0 ? request.id() : static_cast<int64_t>(call->context().options.entropy() >> 1 | 1),
+      .seconds = std::max(request.ttl(), kLeaseSecondsMin)};
+  call->ask(grant, [call, grant](store::Nothing&) {
+    etcdpb::LeaseResponse response;
+    response.set_id(grant.id);
+    response.set_ttl(grant.seconds);
+    call->answer(response);
+  });
+}
+
+void handle_revoke(const CallPtr& call) {
+  etcdpb::LeaseRequest request;
+  if (!call->parse(request) || call->log_in() == nullptr) return;
+  call->check_leases({request.id()}, Use::kWrite, [call, id = request.id()] {
+    call->ask(store::Revoke{id}, [call](store::Nothing&) { call->answer(); });
+  });
+}
+
+void add_lease_keys(const CallPtr& call, etcdpb::LeaseTimeToLiveResponse response, store::LeasePage& page) {
+  for (std::string& key : page.keys) response.add_keys(std::move(key));
+  if (!page.has_more) return call->answer(response);
+  const std::string from = *response.keys().rbegin() + '\0';
+  const store::ReadLease read{.id = response.id(), .keys_from = from};
+  call->ask_more(read, [call, response = std::move(response)](store::LeasePage& next) mutable {
+    add_lease_keys(call, std::move(response), next);
+  });
+}
+
+void tell_time_to_live(const CallPtr& call, const store::ReadLease& read) {
+  call->try_ask(read, [call, id = read.id](const Outcome& outcome, store::LeasePage& page) {
+    if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return call->fail(outcome.status);
+    // Some of the present tick has passed. Like etcd's, the seconds are rounded down.
+    const uint64_t ticks = page.lease.due - std::min(page.lease.due, outcome.head.tick + 2);
+    etcdpb::LeaseTimeToLiveResponse response;
+    response.set_id(id);
+    response.set_ttl(outcome.ok() ? static_cast<int64_t>(ticks / store::kTicksInSecond) : -1);
+    response.set_grantedttl(page.lease.seconds);
+    add_lease_keys(call, std::move(response), page);
+  });
+}
+
+void handle_time_to_live(const CallPtr& call) {
+  etcdpb::LeaseTimeToLiveRequest request;
+  if (!call->parse(request) || call->log_in() == nullptr) return;
+  if (!request.keys()) return tell_time_to_live(call, {.id = request.id()});
+  call->check_leases({request.id()}, Use::kRead,
+                     [call, id = request.id()] { tell_time_to_live(call, {.id = id, .keys_from = ""}); });
+}
+
+void add_leases(const CallPtr& call, etcdpb::LeaseLeasesResponse response,
+                const std::vector<store::LeaseInfo>& leases) {
+  if (leases.empty()) return call->answer(response);
+  for (const store::LeaseInfo& lease : leases) response.add_leases()->set_id(lease.id);
+  call->ask_more(store::ReadLeases{leases.back().id}, [call, response = std::move(response)](const auto& next) mutable {
+    add_leases(call, std::move(response), next);
+  });
+}
+
+void handle_leases(const CallPtr& call) {
+  if (call->log_in() != nullptr)
+    call->ask(store::ReadLeases(), [call](const auto& leases) { add_leases(call, {}, leases); });
+}
+
+// The renewals that arrive during one command share the next.
+class KeepAliveStream final : public std::enable_shared_from_this<KeepAliveStream> {
+ public:
+  KeepAliveStream(Context& context, ExchangePtr exchange) : context_(context), exchange_(std::move(exchange)) {}
+
+  void on_message(std::string_view message) {
+    constexpr size_t kWaitingMax = 1'000'000;
+    etcdpb::LeaseRequest request;
+    if (!request.ParseFromArray(message.data(), static_cast<int>(message.size())))
+      return exchange_->finish(errors::kMalformed);
+    if (waiting_.size() == kWaitingMax) return exchange_->finish(errors::kTooManyRequests);
+    waiting_.push_back(request.id());
+    go_on();
+  }
+  void on_end() { has_ended_ = true, go_on(); }
+
+ private:
+  void go_on() {
+    constexpr size_t kRenewalsMax = 1'000;
+    if (is_busy_) return;
+    if (waiting_.empty()) return has_ended_ ? exchange_->finish({}) : void();
+    is_busy_ = true;
+    const auto end = waiting_.begin() + static_cast<ptrdiff_t>(std::min(waiting_.size(), kRenewalsMax));
+    const store::Renew renew{{waiting_.begin(), end}};
+    waiting_.erase(waiting_.begin(), end);
+    Call::start(context_, exchange_, {}, [self = shared_from_this(), renew](const CallPtr& call) {
+      if (call->log_in() == nullptr) return;
+      call->check_leases(renew.ids, Use::kWrite, [self, call, renew] {
+        call->ask(renew,
+                  [self, call, renew](const auto& seconds) { self->answer(call->header(), renew.ids, seconds); });
+      });
+    });
+  }
+
+  void answer(const std::string& header, const std::vector<int64_t>& ids, const std::vector<int64_t>& seconds) {
+    etcdpb::LeaseResponse response;
+    for (size_t i = 0; i < seconds.size(); ++i) {
+      response.set_id(ids[i]);
+      response.set_ttl(seconds[i]);
+      exchange_->add_message(header + response.SerializeAsString());
+    }
+    exchange_->flush();
+    exchange_->when_writable([self = shared_from_this()] { self->is_busy_ = false, self->go_on(); });
+  }
+
+  Context& context_;
+  const ExchangePtr exchange_;
+  std::deque<int64_t> waiting_;
+  bool is_busy_ = false;
+  bool has_ended_ = false;
+};
+
+std::unique_ptr<rpc::Receiver> receive_keep_alive(Context& context, const ExchangePtr& exchange) {
+  const auto stream = std::make_shared<KeepAliveStream>(context, exchange);
+  return context.streams.add(exchange, stream) ? std::make_unique<WeakReceiver<KeepAliveStream>>(stream) : nullptr;
+}
+
+}  // namespace
+
+Methods lease_methods() {
+  using namespace etcdpb;  // NOLINT(google-build-using-namespace)
+  return {
+      method<LeaseGrantRequest, LeaseResponse>("/etcdserverpb.Lease/LeaseGrant", "lease/grant", handle_grant),
+      method<LeaseRequest, HeaderResponse>("/etcdserverpb.Lease/LeaseRevoke", "lease/revoke", handle_revoke),
+      method<LeaseRequest, LeaseResponse>("/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", receive_keep_alive),
+      method<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>("/etcdserverpb.Lease/LeaseTimeToLive", "lease/timetolive",
+                                                              handle_time_to_live),
+      method<EmptyRequest, LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases", "lease/leases", handle_leases),
+  };
+}
+
+}  // namespace flux::server::etcd

@@ -1,0 +1,61 @@
+#include "server/etcd/logins.h"
+
+namespace flux::server::etcd {
+
+void Logins::check_keyspace() {
+  if (revision_ == 0 || link_.keyspace().value_or(api::KeyspaceRef()).id == keyspace_) return;
+  rules_ = {}, revision_ = 0;
+  rights_.clear();
+}
+
+const Rights* Logins::identify(const Caller& caller, WallMillis now, rpc::CallStatus& why) {
+  constexpr size_t kRecentUsersMax = 1'024;
+  if (!rules_.is_enabled && (options_.trusts_network || !caller.is_remote)) return &root_;
+  if (!rules_.is_enabled) {
+    why = Error{rpc::Code::kPermissionDenied,
+                "clients at other machines need a certificate (--etcd-door-ca) or a login ('etcdctl auth enable')"};
+    return nullptr;
+  }
+  const std::optional<std::string> user =
+      caller.token.empty() ? caller.certified_name : rules_.user_of_token(caller.token, now);
+  if (!user || user->empty()) return why = user ? errors::kNoUserName : errors::kInvalidToken, nullptr;
+  if (const auto known = rights_.find(*user); known != rights_.end()) return &known->second;
+  if (rights_.size() == kRecentUsersMax) rights_.clear();
+  return &rights_.emplace(*user, Rights::of_user(rules_, *user)).first->second;
+}
+
+void Logins::refresh(Refreshed done) {
+  waiting_.push_back(std::move(done));
+  if (!is_reading_) read();
+}
+
+void Logins::catch_up(Refreshed done) {
+  link_.ask(store::ReadRules(), {.is_serializable = true},
+            [this, done = std::move(done)](const Outcome& outcome, std::string& stored) mutable {
+              // Older rules would never pass as those of a command, but watchers would be judged by them.
+              const bool is_behind = outcome.ok() && outcome.keyspace == keyspace_ && outcome.head.rules < revision_;
+              is_behind ? refresh(std::move(done)) : done(take(outcome, stored));
+            });
+}
+
+void Logins::read() {
+  is_reading_ = true;
+  link_.ask(store::ReadRules(), {},
+            [this, waiting = std::exchange(waiting_, {})](const Outcome& outcome, std::string& stored) mutable {
+              const rpc::CallStatus status = take(outcome, stored);
+              for (Refreshed& done : waiting) done(status);
+              is_reading_ = false;
+              if (!waiting_.empty()) read();
+            });
+}
+
+rpc::CallStatus Logins::take(const Outcome& outcome, std::string_view stored) {
+  if (!outcome.ok() || (outcome.head.rules == revision_ && outcome.keyspace == keyspace_)) return outcome.status;
+  Result<Rules> rules = stored.empty() ? Rules() : read_fields<Rules>(stored, "the users of an etcd store");
+  if (!rules.ok()) return status_of(rules.status());
+  rules_ = *std::move(rules), revision_ = outcome.head.rules, keyspace_ = outcome.keyspace;
+  rights_.clear();
+  return {};
+}
+
+}  // namespace flux::server::etcd

@@ -1,0 +1,50 @@
+// Tells who a caller is, by one loop's copy of the store's rules. The copy may be old. So commands name its revision,
+// and the store refuses them if it has another. A denial is final only after refresh().
+#pragma once
+
+#include "server/etcd/exchange.h"
+#include "server/etcd/link.h"
+#include "server/etcd/rules.h"
+
+namespace flux::server::etcd {
+
+class Logins {
+ public:
+  // The references must outlive this object.
+  Logins(env::Loop& loop, Link& link, const DoorOptions& options) : loop_(loop), link_(link), options_(options) {}
+
+  // Valid until the loop's next task.
+  const Rules& rules() const { return rules_; }
+  uint64_t revision() const { return revision_; }
+  // Forgets the rules of a store that was dropped.
+  void check_keyspace();
+
+  // Returns null with `why`. The rights are valid until the next call.
+  const Rights* identify(const Caller& caller, rpc::CallStatus& why) { return identify(caller, loop_.wall_now(), why); }
+  // The same, but the end of a token's time does not count.
+  const Rights* identify_again(const Caller& caller, rpc::CallStatus& why) { return identify(caller, {}, why); }
+
+  // Calls `done` when the copy has all changes before this call.
+  using Refreshed = absl::AnyInvocable<void(const rpc::CallStatus&)>;
+  void refresh(Refreshed done);
+  // The same for the changes that the nearest replica has, which needs no quorum.
+  void catch_up(Refreshed done);
+
+ private:
+  const Rights* identify(const Caller& caller, WallMillis now, rpc::CallStatus& why);
+  void read();
+  rpc::CallStatus take(const Outcome& outcome, std::string_view stored);
+
+  env::Loop& loop_;
+  Link& link_;
+  const DoorOptions& options_;
+  const Rights root_ = Rights::of_root();
+  Rules rules_;
+  uint64_t revision_ = 0;
+  KeyspaceId keyspace_;
+  std::map<std::string, Rights> rights_;  // of recent users
+  std::vector<Refreshed> waiting_;
+  bool is_reading_ = false;
+};
+
+}  // namespace flux::server::etcd

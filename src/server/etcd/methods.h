@@ -1,0 +1,64 @@
+// The table of the door's methods.
+#pragma once
+
+#include <google/protobuf/message.h>
+
+#include <span>
+
+#include "server/etcd/call.h"
+
+namespace flux::server::etcd {
+
+// The receiver gets the messages of the client's stream. It must not keep the exchange alive. Null: it has ended.
+using Receive = std::unique_ptr<rpc::Receiver> (*)(Context& context, const ExchangePtr& exchange);
+
+struct Method {
+  std::string_view path;   // for gRPC
+  std::string_view route;  // for JSON, after "/v3/"; empty: none
+  const google::protobuf::Message* request;
+  const google::protobuf::Message* response;
+  // One of these two is set.
+  void (*handle)(const CallPtr& call) = nullptr;
+  Receive receive = nullptr;
+  bool answers_stream = false;
+};
+using Methods = std::vector<Method>;
+
+template <typename Request, typename Response>
+Method method(std::string_view path, std::string_view route, void (*handle)(const CallPtr&),
+              bool answers_stream = false) {
+  return {path, route, &Request::default_instance(), &Response::default_instance(), handle, nullptr, answers_stream};
+}
+template <typename Request, typename Response>
+Method method(std::string_view path, std::string_view route, Receive receive) {
+  return {path, route, &Request::default_instance(), &Response::default_instance(), nullptr, receive, true};
+}
+
+// Passes the messages of a client to a handler with on_message() and on_end(), as long as that lives.
+template <typename Handler>
+class WeakReceiver final : public rpc::Receiver {
+ public:
+  explicit WeakReceiver(const std::shared_ptr<Handler>& handler) : handler_(handler) {}
+  void on_message(std::string_view message) override {
+    if (const auto handler = handler_.lock()) handler->on_message(message);
+  }
+  void on_end() override {
+    if (const auto handler = handler_.lock()) handler->on_end();
+  }
+
+ private:
+  const std::weak_ptr<Handler> handler_;
+};
+
+Methods auth_methods();
+Methods kv_methods();
+Methods lease_methods();
+Methods lock_methods();
+Methods maintenance_methods();
+Methods watch_methods();
+
+std::span<const Method> all_methods();
+// REQUIRES: there is such a method.
+const Method& method_at(std::string_view path);
+
+}  // namespace flux::server::etcd

@@ -1,0 +1,43 @@
+// The settings of an etcd door.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "base/byte_budget.h"
+#include "base/entropy.h"
+#include "env/net.h"
+#include "types/etcd/requests.h"
+
+namespace flux::server::etcd {
+
+namespace store = types::etcd;
+
+inline constexpr Micros kTickTime = Millis(1'000 / store::kTicksInSecond);
+
+// What operators may choose, for all stores of a node.
+struct Tuning {
+  std::string version = "3.7.0";  // clients choose features by it
+  uint64_t request_bytes_max = 1'536_KiB;
+  uint64_t txn_operations_max = 128;
+  uint64_t quota_bytes = 0;  // 0: none
+  Micros progress_interval = Millis(5'000);
+  store::Retention retention{.ticks = 3'600 * store::kTicksInSecond};
+};
+
+struct DoorOptions {
+  env::Address listen;
+  std::string keyspace;  // a reserved one. Nodes announce their door under this name
+  Tuning tuning = {};
+  uint64_t cluster = 0;
+  NodeId node;
+  bool has_tls = false;
+  // False: clients at other machines are refused until the store has logins.
+  bool trusts_network = true;
+  size_t connections_max = 10'000;
+  ByteBudget* waiting_bytes = nullptr;  // as for the other doors
+  env::Executor* hashing = nullptr;     // for passwords; must be set, and outlive the door's calls
+  std::function<uint64_t()> entropy = system_entropy;
+};
+
+}  // namespace flux::server::etcd

@@ -1,0 +1,82 @@
+//   token  the user's name | . | the end of its time, in ms | . | HMAC-SHA-256 of both and of the password's hash
+//
+// The name and the signature are hexadecimal.
+#include "server/etcd/rules.h"
+
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_cat.h>
+#include <openssl/crypto.h>
+#include <openssl/hmac.h>
+
+#include "base/text.h"
+
+namespace flux::server::etcd {
+namespace {
+
+constexpr uint64_t kTokenMillis = 24 * 3'600'000;
+
+std::string signed_token(const Rules& rules, const std::string& user, int64_t until) {
+  const std::string claim = absl::StrCat(absl::BytesToHexString(user), ".", until, ".");
+  const std::string text = claim + rules.users.at(user).hash;
+  std::array<unsigned char, 32> mac{};
+  HMAC(EVP_sha256(), rules.secret.data(), static_cast<int>(rules.secret.size()),
+       reinterpret_cast<const unsigned char*>(text.data()), text.size(), mac.data(), nullptr);
+  return claim + absl::BytesToHexString({reinterpret_cast<const char*>(mac.data()), mac.size()});
+}
+
+std::vector<Interval> joined(std::vector<Interval> intervals) {
+  std::ranges::sort(intervals, {}, &Interval::start);
+  std::vector<Interval> all;
+  for (Interval& each : intervals) {
+    const bool touches = !all.empty() && (all.back().end.empty() || each.start <= all.back().end);
+    touches ? all.back().extend(each) : all.push_back(std::move(each));
+  }
+  return all;
+}
+
+}  // namespace
+
+std::string Rules::make_token(const std::string& user, WallMillis now) const {
+  return signed_token(*this, user, static_cast<int64_t>(now.value() + kTokenMillis));
+}
+
+std::optional<std::string> Rules::user_of_token(std::string_view token, WallMillis now) const {
+  const size_t first = token.find('.'), second = token.rfind('.');
+  if (first == second || first % 2 != 0 || token.find_first_not_of("0123456789abcdef") != first) return std::nullopt;
+  std::string user = absl::HexStringToBytes({token.data(), first});
+  const std::optional<int64_t> until = parse_integer(token.substr(first + 1, second - first - 1));
+  if (!until || *until < static_cast<int64_t>(now.value()) || !users.contains(user)) return std::nullopt;
+  const std::string right = signed_token(*this, user, *until);
+  const bool holds = right.size() == token.size() && CRYPTO_memcmp(right.data(), token.data(), right.size()) == 0;
+  return holds ? std::optional(std::move(user)) : std::nullopt;
+}
+
+Rights Rights::of_user(const Rules& rules, const std::string& name) {
+  Rights rights(false);
+  rights.user_ = name;
+  if (const auto user = rules.users.find(name); user != rules.users.end()) rights.roles_ = user->second.roles;
+  rights.is_root_ = rights.has_role(kRoot);
+  for (const Use use : {Use::kRead, Use::kWrite}) {
+    std::vector<Interval> intervals;
+    for (const auto& [role, permissions] : rules.roles) {
+      if (!rights.has_role(role)) continue;
+      for (const Permission& each : permissions) {
+        if (each.use == use || each.use == Use::kBoth) intervals.push_back(Interval::of({each.key, each.end}));
+      }
+    }
+    std::erase_if(intervals, std::mem_fn(&Interval::is_empty));
+    rights.allowed_[static_cast<size_t>(use)] = joined(std::move(intervals));
+  }
+  return rights;
+}
+
+bool Rights::allows(Use use, types::etcd::Range range) const {
+  if (is_root_) return true;
+  if (use == Use::kBoth) return allows(Use::kRead, range) && allows(Use::kWrite, range);
+  const Interval wanted = Interval::of(range);
+  const std::vector<Interval>& allowed = allowed_[static_cast<size_t>(use)];
+  const auto after = std::ranges::upper_bound(allowed, wanted.start, {}, &Interval::start);
+  return after != allowed.begin() && std::prev(after)->covers(wanted);
+}
+
+}  // namespace flux::server::etcd
