@@ -4,7 +4,7 @@
 _fluxctl() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxctl']='status transfer-leader health doctor slow txn node group keyspace config audit user setting quota debug shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup import export get put del scan index watch history stream wal cert bench verify chaos'
+    ['fluxctl']='status transfer-leader health doctor slow txn node group keyspace config audit user setting quota etcd debug shard plan rebalance balance upgrade clock recover timeline replication placement promote scrub snapshot backup import export get put del scan index watch history stream wal cert bench verify chaos'
     ['fluxctl txn']='list'
     ['fluxctl node']='list add role drain remove replace can-stop undrain'
     ['fluxctl node role']='voter standby reader'
@@ -17,6 +17,7 @@ _fluxctl() {
     ['fluxctl user']='list create change remove test'
     ['fluxctl setting']='list set reset'
     ['fluxctl quota']='list set'
+    ['fluxctl etcd']='status bump'
     ['fluxctl debug']='bundle busy-keys'
     ['fluxctl debug bundle']='/'
     ['fluxctl shard']='list hot move split merge'
@@ -88,6 +89,9 @@ _fluxctl() {
     ['fluxctl quota']=''
     ['fluxctl quota list']=''
     ['fluxctl quota set']='--expect --bytes --keys --rate'
+    ['fluxctl etcd']=''
+    ['fluxctl etcd status']=''
+    ['fluxctl etcd bump']='--yes'
     ['fluxctl debug']=''
     ['fluxctl debug bundle']=''
     ['fluxctl debug busy-keys']=''
@@ -133,7 +137,7 @@ _fluxctl() {
     ['fluxctl backup']=''
     ['fluxctl backup status']=''
     ['fluxctl backup forget']=''
-    ['fluxctl import']='--db --dry-run --skip-unsupported --follow --source-password-file --source-ca --source-cert --source-key --scan --work-dir --cut-over --leave-source --status --cancel --finish --yes'
+    ['fluxctl import']='--db --dry-run --skip-unsupported --follow --source-password-file --source-ca --source-cert --source-key --scan --work-dir --store --cut-over --leave-source --status --cancel --finish --yes'
     ['fluxctl export']='--db --for --replace --scratch'
     ['fluxctl get']='--keyspace --at --consistency'
     ['fluxctl put']='--keyspace --ttl --durability'
@@ -254,6 +258,7 @@ _fluxctl() {
     ['fluxctl import --source-cert']='/'
     ['fluxctl import --source-key']='/'
     ['fluxctl import --work-dir']='/'
+    ['fluxctl import --store']=''
     ['fluxctl export --db']=''
     ['fluxctl export --for']='redis valkey'
     ['fluxctl export --scratch']='/'

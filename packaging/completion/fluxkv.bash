@@ -4,12 +4,12 @@
 _fluxkv() {
   # The subcommands of each command, or the choices of its arguments.
   local -A operands=(
-    ['fluxkv']='server dev cdc gateway backup restore downgrade'
+    ['fluxkv']='server dev cdc gateway backup restore downgrade etcd'
     ['fluxkv backup']='init create run list verify prune'
   )
   local -A flags=(
     ['fluxkv']='--version'
-    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --listen-sentinel --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --advertise-sentinel --initial-cluster --join --join-as --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --redis-version --sentinel-name --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --slowlog-log-slower-than --slowlog-max-len --audit-file --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
+    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --listen-sentinel --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --advertise-sentinel --initial-cluster --join --join-as --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --redis-version --sentinel-name --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --slowlog-log-slower-than --slowlog-max-len --audit-file --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key --listen-etcd --advertise-etcd --listen-etcd-metrics --etcd-door-cert --etcd-door-key --etcd-door-ca --etcd-door-cert-users --etcd-keep-history --etcd-quota --etcd-max-request --etcd-max-txn-ops --etcd-progress-interval --etcd-version'
     ['fluxkv dev']='--nodes --data-dir --groups --engine --resp-port --http-port --peer-port --wire-port --grpc-port --log-level --tls'
     ['fluxkv cdc']='--to --from --stream --keyspace --journal --journal-max --endpoints --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config'
     ['fluxkv gateway']='--endpoints --listen-http --listen-resp --redis-version --sentinel-name --name --user --password-file --insecure --region --zone --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --audit-file --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
@@ -22,6 +22,7 @@ _fluxkv() {
     ['fluxkv backup prune']='--key-file --log-level --log-format --config --keep --yes'
     ['fluxkv restore']='--key-file --endpoints --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config --at --timeline --keyspace --as --all-keyspaces --prefix --group --existing --beside --until-flush --best-effort --cancel --yes --scratch --memory'
     ['fluxkv downgrade']='--data-dir'
+    ['fluxkv etcd']=''
   )
   # The flags that take a value: its choices, / for a path, or nothing.
   local -A values=(
@@ -97,6 +98,19 @@ _fluxkv() {
     ['fluxkv server --etcd-ca']='/'
     ['fluxkv server --etcd-cert']='/'
     ['fluxkv server --etcd-key']='/'
+    ['fluxkv server --listen-etcd']=''
+    ['fluxkv server --advertise-etcd']=''
+    ['fluxkv server --listen-etcd-metrics']=''
+    ['fluxkv server --etcd-door-cert']='/'
+    ['fluxkv server --etcd-door-key']='/'
+    ['fluxkv server --etcd-door-ca']='/'
+    ['fluxkv server --etcd-door-cert-users']='yes no'
+    ['fluxkv server --etcd-keep-history']=''
+    ['fluxkv server --etcd-quota']=''
+    ['fluxkv server --etcd-max-request']=''
+    ['fluxkv server --etcd-max-txn-ops']=''
+    ['fluxkv server --etcd-progress-interval']=''
+    ['fluxkv server --etcd-version']=''
     ['fluxkv dev --nodes']=''
     ['fluxkv dev --data-dir']='/'
     ['fluxkv dev --groups']=''

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "api/key_text.h"
+#include "api/system_keys.h"
 #include "backup/whole_restore.h"
 #include "main/backup.h"
 #include "main/scratch_guard.h"
@@ -40,6 +41,12 @@ void explain(const backup::RestorePlan& plan) {
     return say(
         "A whole restore brings keyspaces, keys, indexes, scripts, functions and users. Until it ends, clients get "
         "LOADING.");
+  }
+  if (api::is_reserved(options.keyspace)) {
+    return say(fmt::format("The restore brings {}, as one store.{}", which_keys(options),
+                           options.replaces ? " It deletes the store that is there, with its keys, leases and users. "
+                                              "If the backup has no logins, they are off then."
+                                            : ""));
   }
   const char* const when = !options.until_flush     ? ""
                            : plan.replay.undoes_all ? ", as they were just before a flush deleted them"

@@ -79,6 +79,13 @@ Result<std::unique_ptr<Certificates>> Certificates::open(env::Fs& fs, env::Netwo
     it->peer_network_ = std::make_unique<tls::Network>(plain, peers, tls::NetworkOptions{.name = "peer"});
     it->contexts_.push_back(std::move(peers));
   }
+  if (options.etcd) {
+    FLUX_TRY(std::shared_ptr<tls::Context> etcd, tls::Context::load(fs, *options.etcd));
+    // Clients of gRPC offer only HTTP/2. Those that offer both, as curl does, send JSON.
+    it->etcd_network_ = std::make_unique<tls::Network>(
+        plain, etcd, tls::NetworkOptions{.name = "etcd", .protocols = {"http/1.1", "h2", "http/1.0"}});
+    it->contexts_.push_back(std::move(etcd));
+  }
   if (options.any()) {
     it->watcher_ = std::thread([certificates = it.get()] { certificates->watch(); });
     pthread_setname_np(it->watcher_.native_handle(), "flux-certs");
@@ -134,6 +141,7 @@ WallMillis Certificates::first_expiry() const {
 void Certificates::add_metrics(std::vector<prometheus::MetricFamily>& families) const {
   std::vector<const tls::Network*> networks;
   if (peer_network_ != nullptr) networks.push_back(peer_network_.get());
+  if (etcd_network_ != nullptr) networks.push_back(etcd_network_.get());
   for (const auto& door : door_networks_) networks.push_back(door.get());
   server::http::MetricsBuilder builder;
   for (const tls::Network* each : networks) {

@@ -23,8 +23,9 @@ class Settings;
 struct TlsOptions {
   std::optional<tls::ContextOptions> clients;  // nullopt: plain connections
   std::optional<tls::ContextOptions> peers;    // likewise
+  std::optional<tls::ContextOptions> etcd;     // likewise, for the clients of etcd's API
 
-  bool any() const { return clients || peers; }
+  bool any() const { return clients || peers || etcd; }
 };
 
 // Takes the options from the settings --tls-* and --peer-tls-*. kInvalidArgument if one of them needs another one.
@@ -44,6 +45,9 @@ class Certificates {
   // it once for each door, before add_metrics().
   env::Network& door_network(const std::string& name, std::vector<std::string> protocols = {});
 
+  // The network of all doors for etcd's API.
+  env::Network& etcd_network() { return etcd_network_ != nullptr ? *etcd_network_ : plain_; }
+
   // Reads the files again, now. Thread-safe.
   void reload();
   void add_metrics(std::vector<prometheus::MetricFamily>& families) const;
@@ -59,6 +63,7 @@ class Certificates {
   std::vector<std::shared_ptr<tls::Context>> contexts_;
   std::shared_ptr<tls::Context> clients_;  // null: plain connections
   std::unique_ptr<tls::Network> peer_network_;
+  std::unique_ptr<tls::Network> etcd_network_;
   std::vector<std::unique_ptr<tls::Network>> door_networks_;
   std::mutex mutex_;
   std::condition_variable stop_;

@@ -8,6 +8,7 @@
 #include <sstream>
 
 #include "main/build_info.h"
+#include "main/etcd_flags.h"
 #include "main/gateway_options.h"
 
 namespace flux::main {
@@ -18,6 +19,7 @@ void add_flags(CLI::App& command, const std::vector<Setting>& settings, std::map
   for (const Setting& setting : settings) {
     CLI::Option* option = command.add_option("--" + setting.name, values[setting.name], setting.help);
     option->type_name(setting.placeholder);
+    if (setting.name.ends_with("-etcd")) option->join(',');
     if (!setting.default_value.empty()) option->default_str(setting.default_value);
   }
 }
@@ -62,7 +64,17 @@ Result<CommandLine> parse_command_line(std::vector<std::string> arguments) {
   const std::vector<CLI::App*> backups = add_backup_commands(app, line.backup);
   CLI::App* downgrade = app.add_subcommand("downgrade", "Let an older release open the data of a stopped node");
   downgrade->add_option("--data-dir", line.downgraded_dir, "The node's data directory")->type_name("DIR")->required();
+  app.add_subcommand("etcd", "Run one node in the place of an etcd member, with etcd's flags")
+      ->footer(etcd_flags_text());
   accept_help_and_version_as_words(arguments);
+  if (!arguments.empty() && arguments.front() == "etcd") {
+    if (arguments.back() == "--version") arguments = {"--version"};
+    if (arguments.back() != "--version" && arguments.back() != "--help" && arguments.back() != "-h") {
+      line.command = CommandLine::Command::kEtcd;
+      line.etcd_flags.assign(arguments.begin() + 1, arguments.end());
+      return line;
+    }
+  }
   std::reverse(arguments.begin(), arguments.end());  // CLI11 takes arguments from the end
   try {
     app.parse(std::move(arguments));

@@ -15,6 +15,7 @@ namespace flux::main {
 struct CommandLine {
   enum class Command : uint8_t {
     kServer,
+    kEtcd,
     kDev,
     kCdc,
     kGateway,
@@ -24,6 +25,7 @@ struct CommandLine {
   };
   Command command = Command::kServer;
   Settings settings{server_settings()};  // kServer, kGateway: with the given flags
+  std::vector<std::string> etcd_flags;   // kEtcd
   DevOptions dev;                        // kDev
   CdcOptions cdc;                        // kCdc
   BackupFlags backup;                    // kBackup

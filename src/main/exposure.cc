@@ -3,11 +3,8 @@
 #include <fmt/core.h>
 
 namespace flux::main {
-namespace {
 
 bool is_loopback(const std::string& host) { return host == "localhost" || host == "::1" || host.starts_with("127."); }
-
-}  // namespace
 
 Status check_exposure(const std::vector<env::Address>& listen, const Protection& protection) {
   if (protection.has_tls && protection.has_password) return {};

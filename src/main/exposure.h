@@ -14,6 +14,8 @@ struct Protection {
   bool has_password = false;
 };
 
+bool is_loopback(const std::string& host);
+
 // kInvalidArgument, with the settings that help, if the node would listen on an address that is not its own host's.
 Status check_exposure(const std::vector<env::Address>& listen, const Protection& protection);
 

@@ -12,6 +12,7 @@
 #include "main/backup.h"
 #include "main/command_line.h"
 #include "main/etcd_agent.h"
+#include "main/etcd_flags.h"
 #include "main/exposure.h"
 #include "main/gateway.h"
 #include "main/node_settings.h"
@@ -54,11 +55,24 @@ void begin_log(const LogOptions& options, std::string_view name, const Settings&
   for (const std::string& warning : settings.warnings()) log::warn("{}", warning);
 }
 
-int run_server(Settings& settings) {
-  Result<ServerOptions> options = read_options(settings, options_with_stored_settings);
+Result<ServerOptions> options_in_place_of_etcd(const Settings& given, const Resources& resources) {
+  Settings settings = given;
+  FLUX_RETURN_IF_ERROR(keep_other_doors_private(settings));
+  return options_with_stored_settings(settings, resources);
+}
+
+// `etcd_flags`: those of `fluxkv etcd`.
+int run_server(Settings& settings, const std::vector<std::string>* etcd_flags = nullptr) {
+  const Result<std::vector<std::string>> notes =
+      etcd_flags != nullptr ? read_etcd_flags(*etcd_flags, environ, settings) : std::vector<std::string>();
+  if (!notes.ok()) return fail(kExitUsage, notes.status());
+  Result<ServerOptions> options =
+      read_options(settings, etcd_flags != nullptr ? options_in_place_of_etcd : options_with_stored_settings);
   if (!options.ok()) return fail(kExitUsage, options.status());
   const ProcessOptions& listen = options->process;
   std::vector<env::Address> addresses = {listen.node.listen_peer, listen.listen_resp, listen.listen_http};
+  // The members of etcd have no password. Their certificates keep strangers from the port for peers.
+  if (etcd_flags != nullptr && listen.tls.peers) addresses.erase(addresses.begin());
   if (listen.listen_wire) addresses.push_back(*listen.listen_wire);
   if (listen.listen_grpc) addresses.push_back(*listen.listen_grpc);
   if (listen.listen_sentinel) addresses.push_back(*listen.listen_sentinel);
@@ -66,6 +80,7 @@ int run_server(Settings& settings) {
                               .has_password = !listen.password_file.empty()};
   if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);
   begin_log(options->log, options->process.node.name, settings);
+  for (const std::string& note : *notes) log::info("{}", note);
 
   Signals signals(Signals::HangUp::kIsReported);
   Result<std::unique_ptr<NodeProcess>> process = NodeProcess::start(options->process, [](const Status& why) {
@@ -139,6 +154,8 @@ int main_of(int argc, char** argv) {
     }
     case CommandLine::Command::kServer:
       return run_server(line->settings);
+    case CommandLine::Command::kEtcd:
+      return run_server(line->settings, &line->etcd_flags);
   }
   return kExitUsage;
 }

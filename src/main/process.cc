@@ -15,6 +15,7 @@
 
 #include "base/entropy.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "main/descriptors.h"
 #include "main/live_settings.h"
 #include "main/node_settings.h"
@@ -170,6 +171,7 @@ NodeProcess::~NodeProcess() {
   http_.reset();
   wire_.reset();
   grpc_.reset();
+  etcd_.clear();
   log_executor_.reset();
   log_staging_.reset();
   housekeeping_.reset();
@@ -267,6 +269,7 @@ node::World NodeProcess::with_operations(node::World world, const std::string& d
     if (request.audit) details.audit = audit_->log().newest();
     details.audit_problem = audit_->problem();
     node_settings_->add_details(request, details);
+    for (const auto& door : etcd_) details.stores.push_back(door->clients());
   };
   // The file is written here, so that a restart right after the answer finds it. That is rare.
   world.on_settings = [this, data_dir](NodeId self, const api::StoredSettings& stored) {
@@ -291,7 +294,8 @@ std::vector<server::LoopServices> NodeProcess::paced(const std::string& door,
 
 Status NodeProcess::open_doors(const ProcessOptions& options) {
   server::resp::set_redis_version(options.redis_version);
-  const size_t doors = size_t{1} + options.listen_wire.has_value() + options.listen_grpc.has_value();
+  const size_t doors =
+      size_t{1} + options.listen_wire.has_value() + options.listen_grpc.has_value() + options.etcd_doors.doors.size();
   const size_t fit = clients_that_fit(options.connections_max, doors);
   const size_t connections_max = std::min(options.connections_max, fit);
   std::vector<server::LoopServices> services;
@@ -372,6 +376,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                               .change_libraries = std::bind_front(&server::resp::Door::change_libraries, resp_.get())},
                   .make_relay_host = [this](env::Loop& loop) { return resp_->make_relay_host(loop); }}));
   }
+  FLUX_RETURN_IF_ERROR(open_etcd_doors(options, services, connections_max));
   if (!options.listen_grpc) return {};
   // This door opens last, so that its default port never takes one that the operator has chosen for another door.
   auto grpc = server::grpc::open(
@@ -384,6 +389,28 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
     return {};
   }
   FLUX_TRY(grpc_, std::move(grpc));
+  return {};
+}
+
+Status NodeProcess::open_etcd_doors(const ProcessOptions& options, const std::vector<server::LoopServices>& services,
+                                    size_t connections_max) {
+  const EtcdDoors& wanted = options.etcd_doors;
+  for (const auto& [address, keyspace] : wanted.doors) {
+    FLUX_TRY(auto door, server::etcd::Door::open(certificates_->etcd_network(), services,
+                                                 {.listen = address,
+                                                  .keyspace = keyspace,
+                                                  .tuning = wanted.tuning,
+                                                  .cluster = node_->identity().cluster.value() ^ fnv1a(keyspace),
+                                                  .node = node_->identity().node,
+                                                  .has_tls = options.tls.etcd.has_value(),
+                                                  .trusts_network = wanted.trusts_network,
+                                                  .connections_max = connections_max,
+                                                  .waiting_bytes = &waiting_bytes_,
+                                                  .hashing = login_executor_.get()}));
+    log::info("etcd's API for {} at {}", keyspace, door->local().to_string());
+    etcd_.push_back(std::move(door));
+  }
+  for (const env::Address& address : wanted.pages) FLUX_RETURN_IF_ERROR(etcd_.front()->serve_pages(network_, address));
   return {};
 }
 
@@ -447,6 +474,12 @@ Status NodeProcess::shut_down() {
   // Shared, because the last clients may be gone only after the waits.
   const auto answered = std::make_shared<std::promise<void>>();
   const auto called = std::make_shared<std::promise<void>>();
+  std::vector<std::future<void>> etcd_calls;
+  for (const auto& door : etcd_) {
+    const auto ended = std::make_shared<std::promise<void>>();
+    etcd_calls.push_back(ended->get_future());
+    door->drain([ended] { ended->set_value(); });
+  }
   loops_.front()->post([this, &drained, called] {
     resp_->stop_accepting();
     if (wire_ != nullptr) wire_->stop_accepting();
@@ -458,12 +491,14 @@ Status NodeProcess::shut_down() {
   const auto until = std::chrono::steady_clock::now() + kLastAnswers;
   answered->get_future().wait_until(until);
   called->get_future().wait_until(until);
+  for (const std::future<void>& each : etcd_calls) each.wait_until(until);
   if (wire_ != nullptr) await_last_writes(*wire_, until);
   stop_threads();
   resp_.reset();
   http_.reset();
   wire_.reset();
   grpc_.reset();
+  etcd_.clear();
   log_executor_.reset();  // its thread, if it has one, first finishes all tasks
   log_staging_.reset();
   housekeeping_.reset();

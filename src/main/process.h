@@ -22,6 +22,7 @@
 #include "node/node.h"
 #include "observe/request_log.h"
 #include "rpc/server.h"
+#include "server/etcd/door.h"
 #include "server/http/door.h"
 #include "server/paced_kv.h"
 #include "server/read_level.h"
@@ -57,6 +58,8 @@ class NodeProcess {
   NodeProcess() = default;
   Status open(const ProcessOptions& options, std::function<void(const Status&)> failed);
   Status open_doors(const ProcessOptions& options);
+  Status open_etcd_doors(const ProcessOptions& options, const std::vector<server::LoopServices>& services,
+                         size_t connections_max);
   void limit_clients(size_t count);
   // Adds the times of all doors, and the metrics of those that can be disabled.
   void add_doors(std::vector<prometheus::MetricFamily>& families) const;
@@ -95,6 +98,7 @@ class NodeProcess {
   std::unique_ptr<server::http::Door> http_;
   std::unique_ptr<server::wire::Door> wire_;  // null: there is no --listen-wire
   std::unique_ptr<rpc::Server> grpc_;         // null: there is no --listen-grpc
+  std::vector<std::unique_ptr<server::etcd::Door>> etcd_;
   std::vector<std::thread> threads_;
 };
 

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "main/certificates.h"
+#include "main/etcd_doors.h"
 #include "node/node.h"
 #include "observe/request_log.h"
 #include "server/access/subnet.h"
@@ -48,6 +49,7 @@ struct ProcessOptions {
   Micros slow_after{};
   size_t slow_count_max = 128;
   std::string audit_file;
+  EtcdDoors etcd_doors;
   std::shared_ptr<NodeSettings> node_settings;  // must be set; shared only so that options can be copied
 };
 

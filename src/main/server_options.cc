@@ -108,7 +108,7 @@ std::vector<Setting> server_rows(ServerOptions& options) {
   ProcessOptions& process = options.process;
   node::NodeOptions& node = process.node;
   node.move_bytes_per_second = 16_MiB;  // a node that is no server, as in a test, has no limit
-  return with_etcd_settings({
+  std::vector<Setting> rows = with_etcd_settings({
       {"name", "NAME", "Name of this node, unique in the cluster", "n1"},
       {"data-dir", "DIR", "Directory for all of the node's data; created if it does not exist", "fluxkv-data"},
       {"listen-peer", "HOST:PORT", "Where other nodes connect", "127.0.0.1:7380"},
@@ -237,6 +237,7 @@ std::vector<Setting> server_rows(ServerOptions& options) {
       {"log-format", "text|json", "Format of log messages", "text"},
       {"config", "FILE", "YAML file with any of these settings, such as 'data-dir: /var/lib/fluxkv'", ""},
   });
+  return with_etcd_door_settings(std::move(rows), process.etcd_doors);
 }
 
 }  // namespace
@@ -267,6 +268,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(options.process.listen_grpc, optional_door(settings, "grpc", node.advertise));
   FLUX_TRY(options.process.listen_sentinel, optional_door(settings, "sentinel", node.advertise));
   options.process.needs_grpc = settings.given("listen-grpc") || settings.given("advertise-grpc");
+  FLUX_RETURN_IF_ERROR(read_etcd_doors(settings, options.insecure, options.process.etcd_doors, node.advertise));
   FLUX_TRY(options.etcd, etcd_options(settings));
   if (options.process.listen_grpc) {
     options.instances.push_back({std::string(discovery::kNodeGrpcService), node.name, node.advertise["grpc"]});
@@ -321,6 +323,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   }
   if (resources.memory_bytes) fit_memory_limit(settings, *resources.memory_bytes, node);
   FLUX_TRY(options.process.tls, tls_options(settings));
+  FLUX_TRY(options.process.tls.etcd, etcd_door_tls(settings));
   FLUX_TRY(options.process.traces, trace_options(settings, "fluxkv"));
   for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);
   FLUX_TRY(options.log, log_options(settings));

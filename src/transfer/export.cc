@@ -5,6 +5,7 @@
 
 #include "admin/changes.h"
 #include "api/key_text.h"
+#include "api/system_keys.h"
 #include "backup/agent.h"
 #include "backup/replay.h"
 #include "backup/stores/directory_store.h"
@@ -45,11 +46,13 @@ Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Target& ta
                                                         Micros patience) {
   FLUX_TRY(const ctrl::State state, target.state(patience));
   for (const auto& [database, name] : databases.chosen()) {
+    FLUX_RETURN_IF_ERROR(api::check_not_reserved(name));
     if (state.config().keyspace(name) == nullptr)
       return Status(ErrorCode::kNotFound, "there is no keyspace " + api::key_text(name));
   }
   std::map<KeyspaceId, uint64_t> chosen;
   for (const auto& [id, keyspace] : state.config().keyspaces) {
+    if (api::is_reserved(keyspace.name)) continue;
     const std::optional<uint64_t> database = databases.database_of(keyspace.name);
     if (database && state.upkeep.imports.contains(id)) {
       return Status(ErrorCode::kPrecondition,

@@ -6,6 +6,7 @@
 #include <map>
 
 #include "api/eviction.h"
+#include "api/system_keys.h"
 #include "base/values.h"
 #include "env/endpoints.h"
 #include "main/ctl/change.h"
@@ -280,6 +281,8 @@ struct KeyspaceArguments {
 };
 
 std::string warn_of_drop(const Common& common, ClusterView& view, const std::string& name) {
+  if (api::is_reserved(name))
+    return fmt::format("The etcd store {} will be deleted permanently, with all its keys, leases and users.", name);
   measure_at_leaders(common, view);
   uint64_t shards = 0;
   uint64_t keys = 0;

@@ -42,6 +42,7 @@ void add_audit_command(CLI::App& app, const Common& common, Run& run);
 void add_user_commands(CLI::App& app, const Common& common, Run& run);
 void add_setting_commands(CLI::App& app, const Common& common, Run& run);
 void add_quota_commands(CLI::App& app, const Common& common, Run& run);
+void add_etcd_commands(CLI::App& app, const Common& common, Run& run);
 void add_debug_commands(CLI::App& app, const Common& common, Run& run);
 void add_shard_commands(CLI::App& app, const Common& common, Run& run);
 void add_plan_commands(CLI::App& app, const Common& common, Run& run);

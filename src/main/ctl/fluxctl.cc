@@ -108,6 +108,7 @@ int main_of(int argc, char** argv) {
   add_user_commands(app, common, run);
   add_setting_commands(app, common, run);
   add_quota_commands(app, common, run);
+  add_etcd_commands(app, common, run);
   add_debug_commands(app, common, run);
   add_shard_commands(app, common, run);
   add_plan_commands(app, common, run);

@@ -7,9 +7,12 @@
 #include "base/entropy.h"
 #include "base/log.h"
 #include "main/ctl/commands.h"
+#include "main/etcd_doors.h"
+#include "main/grpc_network.h"
 #include "main/password.h"
 #include "main/scratch_guard.h"
 #include "transfer/destination.h"
+#include "transfer/etcd_import.h"
 #include "transfer/events.h"
 #include "transfer/transfer.h"
 #include "transfer/work_dir.h"
@@ -19,6 +22,7 @@ namespace {
 
 struct ImportFlags : transfer::ImportOptions {
   std::string source_password_file;
+  std::string store;
   bool shows_status = false;
   bool cancels = false;
   bool finishes = false;
@@ -36,7 +40,7 @@ Status show_imports(const Common& common) {
     list.push_back(boost::json::object{{"keyspace", name}, {"source", api::key_text(import.source)}});
   }
   if (common.format() == Format::kJson) return tool::say(serialize(boost::json::object{{"imports", list}})), Status();
-  list.empty() ? tool::say("No import is open.") : print_table(rows);
+  list.empty() ? tool::say("No import is open. 'fluxctl etcd status' shows those of etcd stores.") : print_table(rows);
   return {};
 }
 
@@ -70,7 +74,30 @@ Status end_import(const Common& common, const ImportFlags& flags) {
   return {};
 }
 
+Status import_into_store(const Common& common, ImportFlags flags) {
+  FLUX_TRY(const std::string keyspace, keyspace_of_store(flags.store.empty() ? "default" : flags.store));
+  if (flags.shows_status) return invalid_argument("'fluxctl etcd status' shows the imports of etcd stores");
+  if (flags.finishes || flags.is_dry_run || flags.scans || flags.skips_unsupported || !flags.databases.empty())
+    return invalid_argument("--finish, --dry-run, --scan, --skip-unsupported and --db are not for an etcd store");
+  if (flags.cancels && !flags.yes)
+    return {ErrorCode::kPrecondition, "cancelling deletes the keys that were copied; add --yes to do it"};
+  if (flags.cancels) return transfer::cancel_etcd_import(common, keyspace);
+  if (flags.files.size() == 1) return transfer::import_etcd_snapshot(common, flags.files.front(), keyspace);
+  if (!flags.source.starts_with(transfer::kEtcdScheme))
+    return invalid_argument("name one snapshot file, or a running etcd with --follow etcd://HOST:PORT");
+  FLUX_TRY(flags.source_password,
+           read_password(flags.source_password_file, "FLUXCTL_SOURCE_PASSWORD", "--source-password-file"));
+  const client::TlsFiles& files = flags.source_tls;
+  GrpcNetwork network;
+  FLUX_RETURN_IF_ERROR(network.open({.certificate = {files.certificate, "--source-cert"},
+                                     .key = {files.key, "--source-key"},
+                                     .authorities = {files.ca, "--source-ca"}}));
+  return transfer::import_etcd(common, flags, keyspace, network.transport());
+}
+
 Status run_import(const Common& common, ImportFlags flags) {
+  if (!flags.store.empty() || flags.source.starts_with(transfer::kEtcdScheme))
+    return import_into_store(common, std::move(flags));
   if (flags.shows_status) return show_imports(common);
   if (flags.cancels || flags.finishes) return end_import(common, flags);
   if (!flags.source.empty()) {
@@ -121,7 +148,7 @@ void add_source_options(CLI::App& command, ImportFlags& flags, CLI::Option* foll
 void add_import_command(CLI::App& app, const Common& common, Run& run) {
   const auto flags = std::make_shared<ImportFlags>();
   CLI::App& command =
-      *app.add_subcommand("import", "Copy the data of Redis or Valkey, from RDB files or from a running server");
+      *app.add_subcommand("import", "Copy the data of Redis, Valkey or etcd, from files or from a running server");
   CLI::Option* const files = command.add_option("file", flags->files, "RDB file; for a cluster, one of each master");
   add_database_option(command, flags->databases,
                       "Only this database, into the keyspace of its number or into KEYSPACE");
@@ -129,14 +156,21 @@ void add_import_command(CLI::App& app, const Common& common, Run& run) {
       command.add_flag("--dry-run", flags->is_dry_run, "List what would come and what cannot, and write nothing");
   command.add_flag("--skip-unsupported", flags->skips_unsupported, "Leave out what FluxKV has no place for");
   CLI::Option* const follow =
-      command.add_option("--follow", flags->source, "Follow this server or cluster: HOST:PORT or a redis:// URL")
+      command
+          .add_option("--follow", flags->source,
+                      "Follow this server or cluster: HOST:PORT, a redis:// URL, or etcd://[USER@]HOST:PORT")
           ->type_name("URL")
           ->excludes(files);
   add_source_options(command, *flags, follow);
+  command
+      .add_option("--store", flags->store,
+                  "Import into this etcd store; the file is then one of 'etcdctl snapshot save' at FluxKV")
+      ->type_name("NAME");
   CLI::Option* const cut_over = command
                                     .add_flag("--cut-over", flags->cuts_over,
                                               "Compare the data, make the source refuse writes, and open the "
-                                              "keyspaces. Alone, it asks the import that runs in --work-dir")
+                                              "keyspaces. An etcd cannot refuse them: stop its clients. Alone, it asks "
+                                              "the import that runs in --work-dir")
                                     ->excludes(files, dry_run);
   command
       .add_flag("--leave-source", flags->leaves_source, "Neither pause nor close the source, whose writers are stopped")
