@@ -317,3 +317,46 @@ export interface StopAnswer {
   waits_for: string[];
   pauses: string[];
 }
+
+export interface EtcdDoor {
+  node: string;
+  connections: number;
+  watchers: number;
+}
+
+export interface EtcdStore {
+  keyspace: string;
+  revision: number;
+  compacted: number;
+  keys: number;
+  leases: number;
+  bytes: number;
+  importing: boolean;
+  problem: string;
+  doors: EtcdDoor[];
+}
+
+export interface EtcdStoreList {
+  stores: EtcdStore[];
+  missing_nodes: string[];
+}
+
+export interface EtcdKey {
+  key: string;
+  revision: number;
+  version: number;
+  bytes: number;
+  lease: string;
+}
+
+export interface EtcdLease {
+  id: string;
+  seconds: number;
+  seconds_left: number;
+}
+
+export interface EtcdContents {
+  keys: EtcdKey[];
+  next: string;
+  leases: EtcdLease[];
+}

@@ -19,6 +19,7 @@ import { Await, Empty } from "./parts/states";
 import { type Route, address, useRoute } from "./route";
 import { followTheme, toggleTheme } from "./theme";
 import { Access } from "./views/access";
+import { Etcd, isStore } from "./views/etcd";
 import { Findings } from "./views/findings";
 import { Login } from "./views/login";
 import { Operations } from "./views/operations";
@@ -36,6 +37,7 @@ const VIEWS = [
   "Changes",
   "Command",
   "Usage",
+  "etcd",
   "Operations",
   "Settings",
   "Access",
@@ -49,12 +51,15 @@ const DIAGNOSIS_TIMEOUT_MS = 3000;
 function View({ route, diagnosis }: { route: Route; diagnosis: Loaded<Diagnosis> }): VNode {
   const { view, query } = route;
   // A node that has started without a quorum knows none, not even the default one.
-  const keyspaces = diagnosis.value?.cluster.keyspaces.length ? diagnosis.value.cluster.keyspaces : undefined;
+  const keyspaces = diagnosis.value?.cluster.keyspaces.length
+    ? diagnosis.value.cluster.keyspaces.filter(({ name }) => !isStore(name))
+    : undefined;
   if (view === "keys") return <Keys query={query} keyspaces={keyspaces} />;
   if (view === "search") return <Search query={query} keyspaces={keyspaces} />;
   if (view === "changes") return <Tail query={query} keyspaces={keyspaces} />;
   if (view === "command") return <CommandLine query={query} keyspaces={keyspaces} />;
   if (view === "usage") return <Usage query={query} keyspaces={keyspaces} />;
+  if (view === "etcd") return <Etcd query={query} />;
   if (view === "access") return <Access />;
   const isOutdated = diagnosis.value !== undefined && hasStatus(diagnosis.error, 0);
   return (
@@ -111,6 +116,7 @@ function Console({ user, changeUser }: { user: Bytes; changeUser: () => void }):
   const last = diagnosis.value;
   const isOutdated = last !== undefined && hasStatus(diagnosis.error, 0);
   const urgent = last?.findings.filter((finding) => finding.severity !== "notice").length ?? 0;
+  const hasStore = last?.cluster.keyspaces.some((keyspace) => isStore(keyspace.name)) ?? false;
   const name = VIEWS.find((each) => each.toLowerCase() === route.view);
   useEffect(() => {
     document.title = `${name ?? "Console"} · FluxKV`;
@@ -122,7 +128,7 @@ function Console({ user, changeUser }: { user: Bytes; changeUser: () => void }):
           <img src="icon.svg" alt="" /> FluxKV
         </a>
         <nav aria-label="Views">
-          {VIEWS.map((each) => (
+          {VIEWS.filter((each) => each !== "etcd" || hasStore).map((each) => (
             <a href={address(each.toLowerCase())} aria-current={each === name ? "page" : undefined}>
               {each}
               {each === "Findings" && urgent > 0 && <span class="counter">{urgent}</span>}

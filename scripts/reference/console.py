@@ -4,7 +4,7 @@ from typing import Any
 
 # The answers that the console reads.
 PATHS = ("findings", "samples", "load", "slow", "replication", "backups", "audit", "settings", "quotas", "busy-keys",
-         "can-stop")
+         "can-stop", "etcd", "etcd/contents")
 HEAD = "// Written by ./x reference from the descriptions in src/admin. Do not edit.\n"
 PLAIN_TYPES = {"boolean": "boolean", "integer": "number", "null": "null", "string": "string"}
 LINE_MAX = 120
