@@ -8,7 +8,7 @@ flux_build_as(flux_sim hot)
 target_compile_options(flux_sim PRIVATE ${FLUX_NO_COVERAGE})
 # The headers of HTTP throw.
 set_source_files_properties(doors.cc PROPERTIES COMPILE_OPTIONS -fexceptions SKIP_PRECOMPILE_HEADERS ON)
-target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server_resp flux_server_grpc flux_server_wire
+target_link_libraries(flux_sim PUBLIC flux_backup flux_node flux_server_resp flux_server_etcd flux_server_grpc flux_server_wire
   flux_history flux_env_testing PRIVATE FluxKV::rocksdb)
 
 # The run of a seed. Its actors mostly wait, so optimizing them would cost more time than it saves.
@@ -16,7 +16,7 @@ add_library(flux_trial STATIC
   disaster.cc draws.cc seed_features.cc trial.cc
   actors/archive.cc actors/backup_agent.cc actors/cache_client.cc actors/cast.cc actors/command_client.cc
   actors/command_source.cc actors/deadline_client.cc actors/examiner.cc actors/gateway.cc actors/hoarder.cc
-  actors/index_clients.cc actors/model.cc actors/pipeliner.cc actors/queue_clients.cc
+  actors/etcd_clients.cc actors/etcd_connection.cc actors/etcd_record.cc actors/index_clients.cc actors/model.cc actors/pipeliner.cc actors/queue_clients.cc
   actors/receipt_client.cc actors/resp_connection.cc actors/restorer.cc actors/restricted_client.cc actors/roller.cc
   actors/scrubber.cc actors/site_keepers.cc actors/swapper.cc actors/tenant.cc actors/tracking_client.cc actors/undoer.cc)
 flux_build_as(flux_trial test)

@@ -274,6 +274,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
   host.node = std::move(node).value();
   host.id = host.node->identity().node;
   host.doors = std::make_unique<Doors>(i, *host.node, all, *host.background, knobs_.has_all_doors);
+  if (knobs_.has_etcd) host.doors->open_etcd(i, host.id, *host.background, world_.rng().fork());
 }
 
 void Cluster::failed(size_t i, const Status& why) {

@@ -37,6 +37,7 @@ struct Knobs {
   size_t regions = 0;          // the hosts are in them in turn
   bool has_all_doors = false;  // also HTTP and gRPC
   bool has_gateway = false;
+  bool has_etcd = false;      // a door for etcd's API
   bool has_settings = false;  // the nodes follow those of the cluster
 
   static Knobs draw(Rng rng);

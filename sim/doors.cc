@@ -1,6 +1,7 @@
 #include "doors.h"
 
 #include "client/feed_hub.h"
+#include "server/etcd/door.h"
 #include "server/grpc/door.h"
 #include "server/http/door.h"
 #include "server/wire/door.h"
@@ -54,5 +55,17 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
 }
 
 Doors::~Doors() = default;
+
+void Doors::open_etcd(size_t host, NodeId node, env::Executor& hashing, Rng rng) {
+  env::Network& network = static_cast<SimLoop*>(services().loop)->world().network();
+  etcd_ = server::etcd::Door::open(network, services_,
+                                   {.listen = address_of(host, Port::kEtcd),
+                                    .keyspace = kEtcdKeyspace,
+                                    .tuning = {.progress_interval = Millis(500)},
+                                    .node = node,
+                                    .hashing = &hashing,
+                                    .entropy = [rng]() mutable { return rng.next(); }})
+              .value();
+}
 
 }  // namespace flux::sim

@@ -14,6 +14,9 @@ class FeedHub;
 namespace flux::rpc {
 class Server;
 }
+namespace flux::server::etcd {
+class Door;
+}
 namespace flux::server::http {
 class Door;
 }
@@ -23,7 +26,8 @@ class Door;
 
 namespace flux::sim {
 
-enum class Port : uint16_t { kResp = 6379, kWire = 7378, kGrpc = 7379, kPeer = 7380, kHttp = 8379 };
+enum class Port : uint16_t { kEtcd = 2379, kResp = 6379, kWire = 7378, kGrpc = 7379, kPeer = 7380, kHttp = 8379 };
+inline constexpr const char* kEtcdKeyspace = "etcd:default";
 // Hosts are numbered from 0.
 env::Address address_of(size_t host, Port port);
 
@@ -32,6 +36,8 @@ class Doors {
  public:
   Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all);
   ~Doors();
+
+  void open_etcd(size_t host, NodeId node, env::Executor& hashing, Rng rng);
 
   server::access::Access& access() { return access_; }
   // Those of the first loop.
@@ -43,6 +49,7 @@ class Doors {
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;
   std::vector<server::LoopServices> services_;
   std::deque<server::PacedKv> paced_;
+  std::unique_ptr<server::etcd::Door> etcd_;
   std::unique_ptr<rpc::Server> grpc_;
   std::unique_ptr<server::wire::Door> wire_;
   std::unique_ptr<server::http::Door> http_;

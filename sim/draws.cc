@@ -123,6 +123,10 @@ Draws draw(uint64_t seed, const std::set<Feature>& without) {
   if (draws.features.has(kSlowCommands)) slow_down_commands(rng.fork(), draws.knobs);
   draws.features.set(kQuotas, rng.chance(0.15) && !draws.features.has(kFlushes) && !without.contains(kQuotas));
   draws.knobs.has_settings = draws.features.has(kQuotas);
+  draws.features.set(kEtcd, rng.chance(0.2) && !without.contains(kEtcd));
+  draws.knobs.has_etcd = draws.features.has(kEtcd);
+  // The chunks of a store are larger, and after an outage those that were sent again share an entry.
+  if (draws.knobs.has_etcd) draws.knobs.node.wal_segment_bytes += 64_KiB;
   return draws;
 }
 

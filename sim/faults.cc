@@ -488,6 +488,8 @@ bool Faults::reshape(size_t through, Rng& rng) {
       ordered != nullptr && rng.chance(0.5)) {
     keyspace = ordered;
   }
+  if (const ctrl::Keyspace* store = cluster_state->config->keyspace(kEtcdKeyspace); store != nullptr && rng.chance(0.5))
+    keyspace = store;
   const size_t at = rng.below(keyspace->shards.size());
   const ctrl::Shard& shard = keyspace->shards[at];
   std::vector<GroupId> groups;

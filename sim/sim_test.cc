@@ -46,6 +46,9 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kSlowCommands, "a long read runs on a snapshot"},
     {Feature::kQuotas, "check: a quota refuses a key"},
     {Feature::kQuotas, "check: a rate holds a pipeline back"},
+    {Feature::kEtcd, "check: the history of an etcd store"},
+    {Feature::kEtcd, "check: a request for progress is answered"},
+    {Feature::kEtcd, "check: a lease of etcd ends"},
     {Feature::kSmallDisks, "check: an application has filled the disks"}};
 
 bool was_taken(std::string_view branch) {

@@ -24,6 +24,7 @@ void add_tracking_client(Stage& stage, Rng rng, Actors& actors);
 void add_examiner(Stage& stage, Rng rng, Actors& actors);
 void add_hoarder(Stage& stage, Rng rng, Actors& actors);
 void add_tenant(Stage& stage, Rng rng, Actors& actors);
+void add_etcd_clients(Stage& stage, Rng rng, Actors& actors);
 void add_scrubber(Stage& stage, Rng rng, Actors& actors);
 
 }  // namespace flux::sim

@@ -43,6 +43,11 @@ void add_keys(const engine::Snapshot& state, const api::KeyRange& range, const c
     const auto add_piece = [&bytes = value](std::string_view piece, bool) { return bytes += piece, true; };
     if (!record.is_packed_string()) FLUX_CHECK(kv::export_pieces(state, it->key(), record, 1_MiB, add_piece).ok());
     if (record.type == api::ValueType::kSet) value = in_order(value, 1);
+    // The head of a store says whether it is loaded.
+    if (record.type == api::ValueType::kEtcd) {
+      const api::Strings strings = api::read_strings(value).value();
+      value = api::write_strings(std::span(strings).subspan(2));
+    }
     if (is_hash) value = due ? "" : in_order(value, 2);
   }
 }

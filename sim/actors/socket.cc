@@ -3,11 +3,6 @@
 #include <absl/strings/escaping.h>
 
 namespace flux::sim {
-namespace {
-
-constexpr uint64_t kFirstActorHost = 5'000;
-
-}  // namespace
 
 Socket::Socket(Actor& actor)
     : actor_(actor), loop_(actor.stage().world, kFirstActorHost + actor.stage().hosts_of_clients++, clock_) {}

@@ -5,6 +5,8 @@
 
 namespace flux::sim {
 
+inline constexpr uint64_t kFirstActorHost = 5'000;
+
 class Socket final : env::StreamHandler {
  public:
   explicit Socket(Actor& actor);

@@ -1,0 +1,63 @@
+#include "actors/etcd_connection.h"
+
+#include "actors/socket.h"
+
+namespace flux::sim {
+
+EtcdConnection::EtcdConnection(Actor& actor, Rng rng)
+    : actor_(actor),
+      rng_(rng),
+      loop_(actor.stage().world, kFirstActorHost + actor.stage().hosts_of_clients++, clock_) {}
+
+void EtcdConnection::open(std::string_view method, const google::protobuf::MessageLite& request, bool stays_open) {
+  inbox_ = std::make_shared<Inbox>();
+  std::optional<env::Address> door;
+  if (std::exchange(must_move_, false) || rng_.chance(0.02)) {
+    server_ = actor_.stage().draw_host(rng_);
+    door = address_of(server_, Port::kEtcd);
+  }
+  loop_.world().say("host {} calls {}", loop_.host(), method);
+  loop_.post([this, door, inbox = inbox_,
+              sent = rpc::ClientRequest{.path = "/etcdserverpb." + std::string(method),
+                                        .message = request.SerializeAsString(),
+                                        .stays_open = stays_open}] {
+    call_.reset();
+    if (door) channel_.emplace(loop_, rpc::Transport{&loop_.world().network()}, *door);
+    call_ = channel_->stream(
+        sent, [inbox](std::string_view message) { inbox->messages.emplace_back(message); },
+        [inbox](const rpc::CallEnd& end) { inbox->has_ended = true, inbox->status = end.status; });
+  });
+}
+
+void EtcdConnection::close() {
+  // The last message of a call comes before its end.
+  if (!inbox_->has_ended) actor_.wait(Millis(20), [this] { return inbox_->has_ended; });
+  loop_.post([this] { call_.reset(); });
+}
+
+void EtcdConnection::send(const google::protobuf::MessageLite& message) {
+  loop_.post([this, bytes = message.SerializeAsString()] {
+    if (call_ != nullptr) call_->send(bytes);
+  });
+}
+
+void EtcdConnection::stall(Micros time) {
+  loop_.post([this] { call_->pause(); });
+  actor_.sleep(time);
+  loop_.post([this] { call_->resume(); });
+}
+
+std::optional<std::string> EtcdConnection::next_message(Micros patience) {
+  actor_.wait(patience, [this] { return !inbox_->messages.empty() || inbox_->has_ended; });
+  if (inbox_->messages.empty()) {
+    error_ = inbox_->has_ended ? inbox_->status : rpc::CallStatus{rpc::Code::kUnavailable, "no answer"};
+    must_move_ = error_.code == rpc::Code::kUnavailable;
+    loop_.world().say("host {} gets '{}'", loop_.host(), error_.message);
+    return std::nullopt;
+  }
+  std::string message = std::move(inbox_->messages.front());
+  inbox_->messages.pop_front();
+  return message;
+}
+
+}  // namespace flux::sim
