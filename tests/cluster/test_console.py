@@ -8,6 +8,7 @@ import subprocess
 import redis
 
 from cluster import ROOT, Cluster, wait_for
+from etcd_api import EtcdCluster
 
 SCRIPTS = ROOT / "tests/console"
 
@@ -62,6 +63,16 @@ def test_the_console_runs_commands_and_changes_users_settings_and_quotas():
         redis.Redis(port=cluster.nodes[0].resp).mset({"<b>large": "v" * 90_000,
                                                       **{f"k:{n}": "v" * n for n in range(3000)}})
         run_script("operate.js", cluster.nodes)
+
+
+def test_the_console_shows_an_etcd_store():
+    with EtcdCluster(1) as cluster:
+        client = cluster.client()
+        client.fill(300, b"secret")
+        client.put(key=b"<b>leased\xff", lease=client.grant(TTL=900, ID=0xABC).ID)
+        with client.watch() as watch:
+            watch.create(key=b"k")
+            run_script("etcd.js", cluster.nodes)
 
 
 def test_the_console_explains_an_outage():

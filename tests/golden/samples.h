@@ -17,5 +17,7 @@ Samples samples_of_version_3();
 
 // The commands of src/types that a version has added, and their answers. Version 2 also has what they store.
 Samples samples_of_types(ClusterVersion version);
+// Each command of an etcd store with its answer, and the stored bytes.
+Samples samples_of_etcd_store();
 
 }  // namespace flux::golden

@@ -47,6 +47,7 @@ Samples samples_of_version_3() {
       {"transaction/prepared", write_fields(kv::Effect{.kind = kv::Effect::Kind::kPrepared, .version = Version(8)})},
   };
   samples.merge(samples_of_types(kVersion3));
+  samples.merge(samples_of_etcd_store());
   return samples;
 }
 

@@ -1,6 +1,7 @@
 """A Kubernetes control plane on loopback. It validates objects and creates pods, but no machine runs them."""
 import contextlib
 import json
+import re
 import secrets
 import ssl
 import subprocess
@@ -16,10 +17,11 @@ def program(name):
 
 
 class ApiServer(Service):
-    def __init__(self, etcd):
+    def __init__(self, *storage):
+        """`storage`: the flags that name its etcd."""
         self.program = program("kube-apiserver")
         super().__init__()
-        self.etcd = etcd
+        self.storage = storage
         (self.port,) = free_ports(1)
         self.url = f"https://127.0.0.1:{self.port}"
         self.token = secrets.token_hex(16)
@@ -38,7 +40,7 @@ class ApiServer(Service):
         self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
 
     def command(self):
-        return [self.program, f"--etcd-servers={self.etcd.url}", f"--secure-port={self.port}",
+        return [self.program, *self.storage, f"--secure-port={self.port}",
                 "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
                 f"--tls-cert-file={self.certificate}", f"--tls-private-key-file={self.key}",
                 f"--token-auth-file={self.dir}/tokens", "--authorization-mode=RBAC",
@@ -48,10 +50,18 @@ class ApiServer(Service):
     def environment(self):
         return {}
 
-    def ask(self, path, body=None):
+    def __exit__(self, *failure):
+        if self.process and self.process.poll() is not None:
+            print(f"kube-apiserver has ended with {self.process.returncode}")
+            print(re.sub(r"(?s)(\ngoroutine .{2000}).*", r"\1", (self.dir / "log").read_text())[-6000:])
+        super().__exit__(*failure)
+
+    def ask(self, path, body=None, method=None):
         """Returns the text of the answer to a GET, or to a POST of `body`."""
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        request = urllib.request.Request(self.url + path, json.dumps(body).encode() if body else None, headers)
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind}
+        request = urllib.request.Request(self.url + path, json.dumps(body).encode() if body else None, headers,
+                                         method=method)
         with self.opener.open(request, timeout=30) as answer:
             return answer.read().decode()
 
@@ -67,13 +77,14 @@ class ApiServer(Service):
 
 
 class Controllers(Service):
-    def __init__(self, api):
+    def __init__(self, api, *flags):
         super().__init__()
         self.api = api
+        self.flags = flags or ["--controllers=statefulset,serviceaccount,disruption"]
 
     def command(self):
         return [program("kube-controller-manager"), f"--kubeconfig={self.api.kubeconfig}", "--secure-port=0",
-                "--leader-elect=false", "--controllers=statefulset,serviceaccount,disruption"]
+                "--leader-elect=false", *self.flags]
 
     def environment(self):
         return {}
@@ -85,5 +96,5 @@ class Controllers(Service):
 @contextlib.contextmanager
 def control_plane():
     """Yields the ApiServer."""
-    with Etcd() as etcd, ApiServer(etcd) as api, Controllers(api):
+    with Etcd() as etcd, ApiServer(f"--etcd-servers={etcd.url}") as api, Controllers(api):
         yield api
