@@ -26,7 +26,8 @@ Usage: ./x COMMAND [ARGUMENTS]
   mutate --seed S             change random lines of the product, and say which test notices each; mutate --help
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
-                              indexes, replicas, console, peers, shapes, types, eviction, quotas, import, steady, nodes
+                              indexes, replicas, console, peers, shapes, types, eviction, quotas, import, steady, nodes,
+                              etcd
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
   fmt [--check]               format the sources, or list those that are not formatted
@@ -116,7 +117,7 @@ case "$command" in
   interop)
     command -v micromamba >/dev/null ||
       { echo "x: these tests install programs from conda-forge with micromamba, which is not in PATH" >&2; exit 2; }
-    scripts/install-packages @build @test
+    scripts/install-packages @build @test @interop
     [ -n "${FLUX_BIN:-}" ] || build release fluxkv fluxctl
     exec /usr/bin/python3 tests/cluster/run.py --folder=tests/interop "$@" ;;
   reference)
@@ -147,10 +148,11 @@ case "$command" in
   mutate) PYTHONPATH=tests exec /usr/bin/python3 -m mutate "$@" ;;
   bench)
     scripts/install-packages @build @test @bench
-    build release fluxkv fluxctl grpc_load http_echo slow_sync rocks_scan read_history
+    build release fluxkv fluxctl grpc_load etcd_load http_echo slow_sync rocks_scan read_history
     case "${1:-}" in
       types) shift; exec /usr/bin/python3 bench/data_types.py "$@" ;;
       nodes) shift; exec /usr/bin/python3 bench/many_nodes.py "$@" ;;
+      etcd) shift; exec /usr/bin/python3 bench/etcd_door.py "$@" ;;
       import) shift; exec /usr/bin/python3 bench/imports.py "$@" ;;
       bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|transactions|indexes|backup|replicas|console|peers|shapes|eviction|quotas|steady) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;

@@ -3,6 +3,9 @@ add_executable(grpc_load EXCLUDE_FROM_ALL grpc_load.cc)
 target_link_libraries(grpc_load PRIVATE
   flux_env_posix flux_env flux_base CLI11::CLI11 Boost::json fmt::fmt PkgConfig::NGHTTP2)
 
+add_executable(etcd_load EXCLUDE_FROM_ALL etcd_load.cc)
+target_link_libraries(etcd_load PRIVATE flux_rpc flux_env_posix proto_etcd CLI11::CLI11 Boost::json fmt::fmt)
+
 add_executable(http_echo EXCLUDE_FROM_ALL http_echo.cc)
 target_link_libraries(http_echo PRIVATE Boost::json fmt::fmt)
 
