@@ -17,7 +17,7 @@ export default typescript.config(
     },
   },
   {
-    files: ["**/*.js"],
+    files: ["**/*.{js,mjs}"],
     languageOptions: {
       globals: Object.fromEntries(
         ["Buffer", "URL", "console", "document", "fetch", "performance", "process", "setTimeout", "window"].map(

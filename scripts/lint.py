@@ -41,7 +41,7 @@ def main() -> int:
         "mypy": [*mypy, *[name for name in python if not name.startswith("tests/")]],
         "shellcheck": ["shellcheck", *filter(is_shell_script, files)],
         "eslint": [f"{NODE_TOOLS}/eslint", "--config=console/eslint.config.js",
-                   *[name for name in files if name.endswith((".js", ".ts", ".tsx"))]],
+                   *[name for name in files if name.endswith((".js", ".mjs", ".ts", ".tsx"))]],
         "tsc": [f"{NODE_TOOLS}/tsc", "--project", "console"]}
     failed = 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
