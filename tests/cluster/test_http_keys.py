@@ -13,6 +13,7 @@ import urllib.parse
 import redis
 
 from cluster import Cluster
+from etcd_api import EtcdCluster
 
 
 def ask(node, method, target, body=None, **headers):
@@ -210,7 +211,7 @@ def test_the_examples_and_the_description_are_true():
     page = (pathlib.Path(__file__).resolve().parents[2] / "docs/protocols/http.md").read_text()
     examples = re.findall(r"^    (curl .*)$", page, re.M)
     assert len(examples) >= 3
-    with Cluster(1) as cluster:
+    with EtcdCluster(1) as cluster:
         node = cluster.nodes[0]
         (cluster.dir / "photo.jpg").write_bytes(b"\xff\xd8 not a photo")
         for example in examples:

@@ -172,7 +172,7 @@ def subcommands():
                 "node can-stop": "1", "shard split": "1 slot:5", "setting set": "move-rate 1MiB",
                 "setting reset": "move-rate", "export": "all.rdb", "transfer-leader": "--group 1",
                 "keyspace feed": "default on", "group auto": "on", "recover": "--keep n1",
-                "placement prefer-leaders": "--none"}
+                "placement prefer-leaders": "--none", "etcd bump": "--yes"}
     for title in re.findall(r"^## fluxctl (.*)", (ROOT / "docs/reference/fluxctl.md").read_text(), re.M):
         name = " ".join(word for word in title.split() if re.fullmatch("[a-z-]+", word))
         if name.split()[0] not in ("wal", "cert", "snapshot", "chaos", "import"):
