@@ -131,6 +131,7 @@ def test_the_services_work_together_as_they_are_configured():
         assert "n1 can stop" in run("/bin/sh", "-c", f"{services[0].unit['Environment']} {question}",
                                     env={"FLUXCTL_ENDPOINTS": localize("127.0.0.1:8379")})
         assert set(os.listdir(unpacked() / "usr/share/fluxkv/monitoring")) == {"alerts.yml", "fluxkv.json"}
+        assert (unpacked() / "usr/share/fluxkv/proto/etcd/etcd.proto").exists()
         for service in services[:2]:
             service.reload()
         wait_for("readiness of the gateway", lambda: http("GET", ports["8080"], "/readyz")[0] == 200)
