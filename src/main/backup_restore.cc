@@ -104,6 +104,12 @@ Status run_restore(const BackupFlags& flags) {
   if (!flags.yes) return needs_yes();
   const MonoTime began = connection->now();
   FLUX_TRY(const backup::Restored done, backup::restore(*repository, target, plan));
+  // A store has no key before its first write, and a restore deletes no key.
+  if (api::is_reserved(options.keyspace) && done.stored + done.kept == 0 && !done.is_partial) {
+    return {
+        ErrorCode::kNotFound,
+        fmt::format("nobody had written to {} at the time of the backup, so no store was replaced", options.keyspace)};
+  }
   std::string summary =
       fmt::format("Restored {} in {}", counted(done.stored, "key"), counted(done.keyspaces.size(), "keyspace"));
   if (options.is_whole)

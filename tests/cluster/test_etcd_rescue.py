@@ -60,6 +60,15 @@ def test_the_revision_jumps_after_each_restore():
             assert client.status().dbSize < 1000
 
 
+def test_the_restore_of_an_unwritten_store_says_that_it_replaces_nothing():
+    with Repository() as repository, EtcdCluster(1) as cluster:
+        repository.create(cluster)
+        client = cluster.client()
+        client.put(key=b"k")
+        said = repository.restore(cluster, "-k", "etcd:default", "--existing", "replace", "--yes", code=1)
+        assert "no store was replaced" in said and client.range(key=b"k").count == 1
+
+
 def test_the_revision_jumps_after_a_failover_that_loses_writes():
     with EtcdCluster(1) as cluster:
         primary, standby = cluster.nodes[0], cluster.join("n2", "standby")
