@@ -1,4 +1,4 @@
-// What the calls of a door share.
+// The state that the calls of a door share.
 #pragma once
 
 #include <atomic>

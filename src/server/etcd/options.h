@@ -15,7 +15,7 @@ namespace store = types::etcd;
 
 inline constexpr Micros kTickTime = Millis(1'000 / store::kTicksInSecond);
 
-// What operators may choose, for all stores of a node.
+// The settings that operators choose, for all stores of a node.
 struct Tuning {
   std::string version = "3.7.0";  // clients choose features by it
   uint64_t request_bytes_max = 1'536_KiB;
