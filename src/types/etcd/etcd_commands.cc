@@ -15,14 +15,15 @@ constexpr size_t kWriteAnswerBytes = 16_KiB;
 constexpr uint64_t kFreeingDelayTicks = 60 * kTicksInSecond;
 constexpr uint64_t kEventsBetweenFreeing = 128;
 
+// The store had reached the revision at the tick.
+struct Mark {
+  uint64_t tick = 0;
+  int64_t revision = 0;
+  static void fields(auto& self, auto& io) { io(self.tick, self.revision); }
+};
+
 // The steps that time brings.
 struct Schedule {
-  // The store had reached the revision at the tick.
-  struct Mark {
-    uint64_t tick = 0;
-    int64_t revision = 0;
-    static void fields(auto& self, auto& io) { io(self.tick, self.revision); }
-  };
   std::deque<Mark> marks;          // for compaction by age
   std::optional<Mark> compaction;  // that the horizon has not followed yet
   static void fields(auto& self, auto& io) { io(self.marks, self.compaction); }
@@ -227,7 +228,7 @@ class Run {
     Schedule schedule =
         store_->parts().get(name.bytes(), stored) ? store_->parts().decode<Schedule>(stored) : Schedule();
     Head& now = head();
-    std::deque<Schedule::Mark>& marks = schedule.marks;
+    std::deque<Mark>& marks = schedule.marks;
     if (retention.ticks == 0) marks.clear();
     for (; !marks.empty() && now.tick - marks.front().tick >= retention.ticks; marks.pop_front())
       now.compacted = std::max(now.compacted, marks.front().revision);
