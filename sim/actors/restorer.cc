@@ -35,7 +35,8 @@ void add_keys(const engine::Snapshot& state, const api::KeyRange& range, const c
     const kv::Record record = kv::read_record(it->value()).value();
     const ctrl::Keyspace* const keyspace = config.keyspace(api::keyspace_at(it->key())->id);
     if (keyspace == nullptr) continue;
-    auto& [version, value, due, is_hash] = contents[keyspace->name + "/" + api::key_text(api::decoded_key(it->key()))];
+    const std::string name = keyspace->name + "/" + api::key_text(api::decoded_key(it->key()));
+    auto& [version, value, due, is_hash] = contents[name];
     version = record.version;
     due = record.due();
     is_hash = record.type == api::ValueType::kHash;
@@ -49,6 +50,8 @@ void add_keys(const engine::Snapshot& state, const api::KeyRange& range, const c
       value = api::write_strings(std::span(strings).subspan(2));
     }
     if (is_hash) value = due ? "" : in_order(value, 2);
+    // A restore gives an unwritten store a head.
+    if (record.type == api::ValueType::kEtcd && value.empty()) contents.erase(name);
   }
 }
 

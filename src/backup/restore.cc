@@ -319,7 +319,9 @@ class Restoration {
     for (const Transfer& transfer : transfers_) {
       if (is_of_streams(*transfer.source)) continue;
       FLUX_TRY(const uint64_t keys, target_.count(transfer.destination));
-      if (transfer.lasting_keys <= keys && keys <= transfer.keys) continue;
+      // An earlier run may have loaded an empty store.
+      const uint64_t keys_max = api::is_reserved(transfer.name) ? 1 : transfer.keys;
+      if (transfer.lasting_keys <= keys && keys <= keys_max) continue;
       return {ErrorCode::kDataLoss, fmt::format("keyspace {} has {} keys, and the backup has {}; the cluster stays "
                                                 "closed until 'fluxkv restore --cancel'",
                                                 transfer.name, keys, transfer.keys)};

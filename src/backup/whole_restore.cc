@@ -4,6 +4,7 @@
 
 #include "api/request_codec.h"
 #include "api/system_keys.h"
+#include "types/etcd/requests.h"
 
 namespace flux::backup {
 namespace {
@@ -11,6 +12,22 @@ namespace {
 bool needs_no_password(const api::Users& users) {
   const auto found = users.records.find(std::string(api::kDefaultUser));
   return found == users.records.end() || (" " + found->second.rules + " ").find(" nopass ") != std::string::npos;
+}
+
+// An etcd store that is unwritten in the backup may have had writes since, whose revisions clients know. An empty one
+// that is loaded jumps beyond them. The stores of the backup stay.
+Status load_empty_stores(const Target& target, const ctrl::State& state) {
+  const api::Command empty = api::Load{.key = types::etcd::kStoreKey,
+                                       .mode = api::Load::Mode::kExact,
+                                       .type = api::ValueType::kEtcd,
+                                       .version = Version(1)};
+  for (const auto& [id, keyspace] : state.config().keyspaces) {
+    if (!api::is_reserved(keyspace.name)) continue;
+    std::string request;
+    FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = {&empty, 1}, .keyspace = keyspace.ref()}));
+    FLUX_RETURN_IF_ERROR(target.write(request).status());
+  }
+  return {};
 }
 
 }  // namespace
@@ -86,6 +103,7 @@ Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& no
     FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetQuota{{name, quota.bytes, quota.keys, quota.rate}}));
   }
   FLUX_TRY(const ctrl::State state, target_->state());
+  FLUX_RETURN_IF_ERROR(load_empty_stores(*target_, state));
   for (const auto& [id, index] : source.indexes) {
     FLUX_TRY(const bool is_there, has_index(state, source, index));
     if (is_there) continue;
