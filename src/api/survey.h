@@ -132,7 +132,11 @@ struct StoreClients {
   std::string keyspace;
   uint64_t connections = 0;
   uint64_t watchers = 0;
-  static void fields(auto& self, auto& io) { io(self.keyspace, self.connections, self.watchers); }
+  bool lacks_space = false;   // their last put was refused for it
+  bool is_importing = false;  // so they are refused
+  static void fields(auto& self, auto& io) {
+    io(self.keyspace, self.connections, self.watchers, flags(self.lacks_space, self.is_importing));
+  }
 };
 
 // The parts of a report that a SurveyRequest asks for. An empty text means that there is no problem.

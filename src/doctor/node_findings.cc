@@ -181,7 +181,31 @@ void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& finding
        .command = replace_command(node.name)});
 }
 
+// Several nodes may serve a store, and one finding is enough.
+void find_in_store(const api::StoreClients& store, Findings& findings) {
+  const auto add = [&](Finding finding) {
+    if (std::ranges::count(findings, finding.title, &Finding::title) == 0) findings.push_back(std::move(finding));
+  };
+  if (store.lacks_space) {
+    add({.kind = "etcd_store_full",
+         .severity = Severity::kCritical,
+         .title = fmt::format("The store {} refuses puts for lack of space", store.keyspace),
+         .cause =
+             "It has reached --etcd-quota or the quota of its keyspace, or a node is full. Delete keys and compact "
+             "the history with 'etcdctl compact', or raise the limit.",
+         .command = "fluxctl etcd status"});
+  }
+  if (store.is_importing) {
+    add({.kind = "etcd_store_importing",
+         .severity = Severity::kWarning,
+         .title = fmt::format("The store {} is closed for an import", store.keyspace),
+         .cause = "It refuses its clients until 'fluxctl import' has ended with --cut-over or --cancel.",
+         .command = "fluxctl etcd status"});
+  }
+}
+
 void find_in_details(const std::string& name, const api::NodeDetails& details, Findings& findings) {
+  for (const api::StoreClients& store : details.stores) find_in_store(store, findings);
   if (!details.audit_problem.empty()) {
     findings.push_back({.kind = "audit_file",
                         .severity = Severity::kWarning,

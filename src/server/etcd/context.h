@@ -11,6 +11,7 @@ namespace flux::server::etcd {
 struct Facts {
   std::atomic<bool> has_leader = true;
   std::atomic<bool> lacks_space = false;  // the last put was refused for it
+  std::atomic<bool> is_importing = false;
   std::atomic<uint64_t> bytes = 0;
   std::atomic<uint64_t> keys = 0;
   std::atomic<uint64_t> leases = 0;

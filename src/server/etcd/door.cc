@@ -109,7 +109,8 @@ class EtcdDoor final : public Door {
 
   env::Address local() const override { return grpc_->local(); }
   api::StoreClients clients() const override {
-    return {options_.keyspace, grpc_->stats().connections + json_connections_, facts_.watchers};
+    return {options_.keyspace, grpc_->stats().connections + json_connections_, facts_.watchers, facts_.lacks_space,
+            facts_.is_importing};
   }
 
   void drain(env::Task done) override {

@@ -47,6 +47,7 @@ void Keeper::take(const Outcome& outcome, bool has_ticked) {
   Facts& facts = context_.facts;
   const store::Head& head = outcome.head;
   if (!has_ticked) facts.has_leader = !api::is_outage(outcome.error);
+  facts.is_importing = outcome.refusal == store::Refusal::kImporting;
   if (!outcome.ok())
     return tick_.reset(), timer_.start(facts.has_leader ? kTickTime : kCreationPause, [this] { look(); });
   facts.bytes = head.bytes, facts.keys = head.keys, facts.leases = head.leases;
