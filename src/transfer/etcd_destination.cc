@@ -35,7 +35,8 @@ Status EtcdDestination::check(const Result<std::string>& answer) const {
               head_.import ? "another import has replaced this one" : "another program has ended the import"};
     case store::Refusal::kNotEmpty:
       return {ErrorCode::kPrecondition,
-              "the store has keys, leases or users; name another one with --store, or drop its keyspace"};
+              "the store has keys, leases or users, perhaps from an import that has ended; see 'fluxctl etcd status', "
+              "or name another store with --store"};
     default:
       return {ErrorCode::kPrecondition,
               fmt::format("the store refuses a step of the import ({})", static_cast<int>(refusal_))};

@@ -282,6 +282,11 @@ Status import_etcd(const tool::Common& common, const ImportOptions& options, con
           status.message() + ". The store stays closed; begin again after 'fluxctl import --store NAME --cancel'"};
 }
 
+bool is_etcd_snapshot(const std::string& file) {
+  const auto mapped = MappedFile::open(file);
+  return mapped.ok() && (*mapped)->bytes().starts_with(server::etcd::kSnapshotMagic);
+}
+
 Status import_etcd_snapshot(const tool::Common& common, const std::string& file, const std::string& keyspace) {
   FLUX_TRY(const auto mapped, MappedFile::open(file));
   const Result<std::string_view> sections = sections_of(mapped->bytes());

@@ -12,6 +12,8 @@ inline constexpr std::string_view kEtcdScheme = "etcd://";
 // has ended. With ImportOptions::cuts_over it compares all keys, copies leases and users, and opens the store.
 Status import_etcd(const tool::Common& common, const ImportOptions& options, const std::string& keyspace,
                    rpc::Transport transport);
+// False also if it cannot be read.
+bool is_etcd_snapshot(const std::string& file);
 // The revision jumps, because the clients of the file's store may have seen later ones.
 Status import_etcd_snapshot(const tool::Common& common, const std::string& file, const std::string& keyspace);
 // Deletes what an import has copied, and opens the store.

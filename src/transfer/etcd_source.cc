@@ -3,6 +3,7 @@
 #include <thread>
 
 #include "api/key_text.h"
+#include "base/log.h"
 #include "server/access/secret.h"
 
 namespace flux::transfer {
@@ -80,6 +81,7 @@ Result<Response> EtcdSource::call(std::string_view method, const google::protobu
     const bool may_pass =
         answer.status.code == rpc::Code::kUnavailable || answer.status.code == rpc::Code::kUnauthenticated;
     if (!may_pass || attempt == kEtcdAttemptsMax) return error_of_etcd(answer.status);
+    if (attempt == 2) log::warn("{} -> trying again", error_of_etcd(answer.status).message());
     token_.reset();
     std::this_thread::sleep_for(kEtcdPause);
   }

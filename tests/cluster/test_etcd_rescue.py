@@ -8,7 +8,7 @@ from backups import Repository
 from cluster import BIN, wait_for
 from etcd_api import ALL, Client, EtcdCluster, etcdctl, prefix, refusal
 from services import Etcd
-from test_etcd import insist
+from test_etcd import findings, insist
 from test_etcd_logins import with_logins
 from test_recovery import lose
 
@@ -69,6 +69,17 @@ def test_the_restore_of_an_unwritten_store_says_that_it_replaces_nothing():
         assert "no store was replaced" in said and client.range(key=b"k").count == 1
 
 
+def test_a_whole_restore_makes_an_unwritten_store_jump():
+    with Repository() as repository:
+        with EtcdCluster(1) as cluster:
+            repository.create(cluster)
+            seen = cluster.client().put(key=b"after the backup").header.revision
+        with EtcdCluster(1) as cluster:
+            repository.restore(cluster, "--yes")
+            found = insist(cluster.client().range, **ALL)
+            assert found.count == 0 and found.header.revision > max(seen, 10**9)
+
+
 def test_the_revision_jumps_after_a_failover_that_loses_writes():
     with EtcdCluster(1) as cluster:
         primary, standby = cluster.nodes[0], cluster.join("n2", "standby")
@@ -126,6 +137,7 @@ def test_a_snapshot_is_imported():
         for broken in (whole[:-1], whole[:5000] + b"x" + whole[5001:], whole[:30], b"", b"no snapshot"):
             (old.dir / "broken").write_bytes(broken)
             new.ctl("import", "--store", "default", str(old.dir / "broken"), ok=False)
+        assert "--store" in new.ctl("import", str(file), ok=False)
         assert "has keys" in old.ctl("import", "--store", "default", str(file), ok=False)
         new.ctl("import", "--store", "default", str(file))
         assert refusal(new.client().revision) == (3, "user name is empty")
@@ -155,6 +167,7 @@ def test_a_cut_over_fails_while_etcd_has_a_writer():
             wait_for("its end", lambda: source.put(key=b"k") and importer.poll() is not None, 90)
             assert b"still changes" in importer.stderr.read()
         assert "being imported" in refusal(cluster.client().revision)[1]
+        assert findings(cluster).count("etcd_store_importing") == 1
 
 
 def test_a_running_etcd_is_imported_with_its_revisions():

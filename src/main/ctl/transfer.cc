@@ -109,6 +109,8 @@ Status run_import(const Common& common, ImportFlags flags) {
   if (flags.files.empty()) return invalid_argument("name an RDB file, or a running server with --follow");
   if (flags.files.front().find("://") != std::string::npos)
     return invalid_argument("name a running server with --follow");
+  if (transfer::is_etcd_snapshot(flags.files.front()))
+    return invalid_argument("the file is the snapshot of an etcd store; name its destination, as in --store default");
   return transfer::import_files(common, flags);
 }
 
