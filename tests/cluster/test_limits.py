@@ -6,6 +6,7 @@ import urllib.request
 
 import redis
 
+import etcd_api
 from backups import Repository
 from cluster import Cluster, wait_for
 from gateway import Gateway
@@ -115,6 +116,25 @@ def test_many_keys_and_fields():
             assert client.dbsize() == 0
             assert client.hset("built", mapping=fields) == len(fields) and client.rename("built", "live")
             assert client.hgetall("live") == fields
+
+
+def test_a_lease_with_more_keys_than_a_revision_may_delete():
+    limit = 1 << 20
+    with etcd_api.EtcdCluster(1, flags=["--fsync", "no", "--etcd-max-txn-ops", "4096"]) as cluster:
+        client = cluster.client()
+        lease, small = client.grant(TTL=5).ID, client.grant(TTL=1000).ID
+        client.put(key=b"small", lease=small)
+        with client.keep_alive() as renewals:
+            for first in range(0, limit + 1, 4096):
+                renewals.send(ID=lease)
+                assert renewals.next().TTL == 5
+                client.txn(success=[{"request_put": {"key": b"%d" % number, "lease": lease}}
+                                    for number in range(first, min(first + 4096, limit + 1))])
+        before = client.revoke(ID=small).header.revision
+        assert "1048576 keys" in etcd_api.refusal(client.revoke, ID=lease)[1]
+        wait_for("the end of the lease", lambda: client.time_to_live(ID=lease).TTL == -1, 120)
+        counts = [client.range(**etcd_api.ALL, count_only=True, revision=before + step).count for step in range(3)]
+        assert counts == [limit + 1, 1, 0]
 
 
 def test_a_feed_has_all_changes_of_a_request_or_the_request_is_refused():

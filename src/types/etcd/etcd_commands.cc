@@ -127,6 +127,7 @@ class Run {
   Refusal run(const Revoke& revoke, Nothing&) {
     const std::optional<LeaseInfo> lease = store_->leases().find(revoke.id);
     if (!lease) return Refusal::kLeaseNotFound;
+    if (!store_->leases().fits_one_revision(*lease)) return Refusal::kTooManyKeys;
     store_->leases().revoke(*lease);
     return changed();
   }
@@ -134,8 +135,10 @@ class Run {
   Refusal run(const Renew& renew, std::vector<int64_t>& seconds) {
     for (const int64_t id : renew.ids) {
       const std::optional<LeaseInfo> lease = store_->leases().find(id);
-      seconds.push_back(lease ? lease->seconds : 0);
-      if (lease) store_->leases().renew(*lease), has_changed_ = true;
+      // A lease that is due may have lost some of its keys.
+      const bool lasts = lease && lease->due > head().tick;
+      seconds.push_back(lasts ? lease->seconds : 0);
+      if (lasts) store_->leases().renew(*lease), has_changed_ = true;
     }
     return Refusal::kNone;
   }

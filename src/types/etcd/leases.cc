@@ -61,12 +61,24 @@ void Leases::renew(LeaseInfo lease) {
   store(lease);
 }
 
+bool Leases::fits_one_revision(const LeaseInfo& lease) const {
+  if (head_.keys <= kTouchedKeysMax) return true;
+  const Name all = Name(Tag::kAttached).lease(lease.id);
+  uint64_t keys = 0;
+  parts_.walk(all.bytes(), key_after(all.bytes()),
+              [&](std::string_view, std::string_view) { return ++keys <= kTouchedKeysMax; });
+  return keys <= kTouchedKeysMax;
+}
+
 uint64_t Leases::revoke(const LeaseInfo& lease) {
   uint64_t deleted = 0;
   std::string from;
   for (LeasePage page{.lease = lease, .has_more = true}; page.has_more; page.keys.clear()) {
     add_keys(page, from);
-    for (const std::string& key : page.keys) deleted += history_.erase({key});
+    for (const std::string& key : page.keys) {
+      if (deleted == kTouchedKeysMax) return history_.end_revision(), deleted;
+      deleted += history_.erase({key});
+    }
     if (page.has_more) from = page.keys.back() + '\0';
   }
   history_.end_revision();
@@ -82,14 +94,14 @@ void Leases::expire_some() {
   parts_.walk(Name(Tag::kDue).number(head_.swept).bytes(), Name(Tag::kDue).number(head_.tick + 1).bytes(),
               [&](std::string_view, std::string_view id) {
                 due.push_back(parts_.decode<int64_t>(id));
-                return due.size() <= kExpiredMax;
+                return due.size() < kExpiredMax;
               });
   uint64_t work = 0;
   for (const int64_t id : due) {
-    if (work >= kExpiredMax) return;
     const std::optional<LeaseInfo> lease = find(id);
     if (!lease) return parts_.fail_as_damaged();
     work += 1 + revoke(*lease);
+    if (work >= kExpiredMax) return;
   }
   head_.swept = head_.tick;
 }

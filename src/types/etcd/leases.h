@@ -18,7 +18,10 @@ class Leases {
   // REQUIRES: there is no such lease.
   void grant(int64_t id, int64_t seconds);
   void renew(LeaseInfo lease);
-  // Deletes the keys of the lease in one revision. Returns their number.
+  // Whether revoke() can delete all its keys at once.
+  bool fits_one_revision(const LeaseInfo& lease) const;
+  // Deletes up to kTouchedKeysMax keys of the lease in one revision, and the lease with its last key. Returns their
+  // number.
   uint64_t revoke(const LeaseInfo& lease);
   // Revokes some of the leases that are due.
   void expire_some();
