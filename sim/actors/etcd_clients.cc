@@ -50,6 +50,20 @@ class EtcdClient : public Actor {
     return response && note(response->header().revision(), known) ? response : std::nullopt;
   }
 
+  // Calls check(request, response) for each success.
+  template <typename Response, typename Request>
+  void ask_together(std::string_view method, const std::vector<Request>& requests, const auto& check) {
+    const int64_t known = record_->seen;
+    std::vector<std::string> messages;
+    for (const Request& request : requests) messages.push_back(request.SerializeAsString());
+    const auto answers = connection_.call_together(method, std::move(messages));
+    for (size_t i = 0; i < answers.size(); ++i) {
+      Response response;
+      if (answers[i] && response.ParseFromString(*answers[i]) && note(response.header().revision(), known))
+        check(requests[i], response);
+    }
+  }
+
   const std::shared_ptr<EtcdRecord> record_;
   EtcdConnection connection_{*this, rng_.fork()};
 };
@@ -130,6 +144,7 @@ class EtcdUser final : public EtcdClient {
  private:
   void step() override {
     if (!rest(Millis(0), Millis(150))) return;
+    if (rng_.chance(0.15)) return rng_.chance(0.5) ? put_together() : get_together();
     rng_.chance(0.55) ? write() : rng_.chance(0.95) ? read() : compact();
   }
 
@@ -176,6 +191,26 @@ class EtcdUser final : public EtcdClient {
     });
   }
 
+  void put_together() {
+    std::vector<etcdpb::PutRequest> puts(rng_.between(1, 5));
+    for (etcdpb::PutRequest& put : puts) put.set_key(some_key()), put.set_value(std::to_string(rng_.next()));
+    ask_together<etcdpb::PutResponse>("KV/Put", puts, [this](const auto& put, const auto& response) {
+      const int64_t revision = revisions_[put.key()] = response.header().revision();
+      record_->claim(revision, [=, &record = *record_]() -> std::string {
+        const EtcdRecord::Events& events = record.events_at(revision);
+        return events.size() == 1 && events[0].kv().value() == put.value() ? "" : "the event is not that of the put";
+      });
+    });
+  }
+
+  void get_together() {
+    std::vector<etcdpb::RangeRequest> gets(rng_.between(1, 5));
+    for (etcdpb::RangeRequest& get : gets) get.set_key(some_key());
+    ask_together<etcdpb::RangeResponse>("KV/Range", gets, [this](const auto& get, const auto& response) {
+      check_read({get.key(), get.key() + '\0'}, get, response);
+    });
+  }
+
   void read() {
     const KeySpan keys = rng_.chance(0.3) ? KeySpan() : some_keys();
     etcdpb::RangeRequest request;
@@ -188,17 +223,20 @@ class EtcdUser final : public EtcdClient {
     if (is_refused && !stage_.features.has(Feature::kDisaster) && request.revision() != 0 &&
         request.revision() >= record_->compacted)
       report(fmt::format("etcd: revision {} cannot be read: {}", request.revision(), connection_.error().message));
-    if (!response) return;
-    const int64_t revision = request.revision() != 0 ? request.revision() : response->header().revision();
+    if (response) check_read(keys, request, *response);
+  }
+
+  void check_read(const KeySpan& keys, const etcdpb::RangeRequest& request, const etcdpb::RangeResponse& response) {
+    const int64_t revision = request.revision() != 0 ? request.revision() : response.header().revision();
     record_->claim(revision, [=, &record = *record_]() -> std::string {
       etcdpb::RangeResponse right;
-      *right.mutable_header() = response->header();
+      *right.mutable_header() = response.header();
       for (const auto& [key, pair] : record.keys_at(revision)) {
         if (!keys.has(key)) continue;
         right.set_count(right.count() + 1);
         request.limit() == 0 || right.count() <= request.limit() ? void(*right.add_kvs() = pair) : right.set_more(true);
       }
-      return right.SerializeAsString() == response->SerializeAsString()
+      return right.SerializeAsString() == response.SerializeAsString()
                  ? ""
                  : "a read is wrong: " + request.ShortDebugString();
     });

@@ -9,20 +9,50 @@ EtcdConnection::EtcdConnection(Actor& actor, Rng rng)
       rng_(rng),
       loop_(actor.stage().world, kFirstActorHost + actor.stage().hosts_of_clients++, clock_) {}
 
-void EtcdConnection::open(std::string_view method, const google::protobuf::MessageLite& request, bool stays_open) {
-  inbox_ = std::make_shared<Inbox>();
+void EtcdConnection::choose_door(std::string_view method) {
   std::optional<env::Address> door;
   if (std::exchange(must_move_, false) || rng_.chance(0.02)) {
     server_ = actor_.stage().draw_host(rng_);
     door = address_of(server_, Port::kEtcd);
   }
   loop_.world().say("host {} calls {}", loop_.host(), method);
-  loop_.post([this, door, inbox = inbox_,
+  loop_.post([this, door] {
+    call_.reset();
+    if (door) channel_.emplace(loop_, rpc::Transport{&loop_.world().network()}, *door);
+  });
+}
+
+std::vector<std::optional<std::string>> EtcdConnection::call_together(std::string_view method,
+                                                                      std::vector<std::string> requests) {
+  struct Answers {
+    std::vector<std::optional<std::string>> responses;
+    size_t ended = 0;
+  };
+  const auto answers = std::make_shared<Answers>();
+  answers->responses.resize(requests.size());
+  choose_door(method);
+  loop_.post([this, answers, path = "/etcdserverpb." + std::string(method), requests = std::move(requests)] {
+    for (size_t i = 0; i < requests.size(); ++i) {
+      const auto take = [answers, i](const rpc::CallEnd& end, std::string_view message) {
+        ++answers->ended;
+        if (end.ok()) answers->responses[i] = message;
+      };
+      calls_together_.push_back(channel_->call({.path = path, .message = requests[i]}, take));
+    }
+  });
+  actor_.wait(Millis(8'000), [&] { return answers->ended == answers->responses.size(); });
+  loop_.post([this] { calls_together_.clear(); });
+  must_move_ = !answers->responses.front();
+  return answers->responses;
+}
+
+void EtcdConnection::open(std::string_view method, const google::protobuf::MessageLite& request, bool stays_open) {
+  inbox_ = std::make_shared<Inbox>();
+  choose_door(method);
+  loop_.post([this, inbox = inbox_,
               sent = rpc::ClientRequest{.path = "/etcdserverpb." + std::string(method),
                                         .message = request.SerializeAsString(),
                                         .stays_open = stays_open}] {
-    call_.reset();
-    if (door) channel_.emplace(loop_, rpc::Transport{&loop_.world().network()}, *door);
     call_ = channel_->stream(
         sent, [inbox](std::string_view message) { inbox->messages.emplace_back(message); },
         [inbox](const rpc::CallEnd& end) { inbox->has_ended = true, inbox->status = end.status; });

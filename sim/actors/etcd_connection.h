@@ -22,6 +22,8 @@ class EtcdConnection {
     close();
     return response;
   }
+  // Sends the requests in one packet. Returns the response of each that has succeeded.
+  std::vector<std::optional<std::string>> call_together(std::string_view method, std::vector<std::string> requests);
   const rpc::CallStatus& error() const { return error_; }
   // The host that was called last.
   size_t server() const { return server_; }
@@ -48,6 +50,8 @@ class EtcdConnection {
     bool has_ended = false;
     rpc::CallStatus status;
   };
+  // Now and then, and after an outage, the next call goes to another node.
+  void choose_door(std::string_view method);
   std::optional<std::string> next_message(Micros patience);
 
   Actor& actor_;
@@ -56,6 +60,7 @@ class EtcdConnection {
   SimLoop loop_;
   std::optional<rpc::Channel> channel_;
   std::unique_ptr<rpc::ClientCall> call_;
+  std::vector<std::unique_ptr<rpc::ClientCall>> calls_together_;
   std::shared_ptr<Inbox> inbox_ = std::make_shared<Inbox>();
   rpc::CallStatus error_;
   size_t server_ = 0;

@@ -27,6 +27,11 @@ def insist(function, **fields):
     return wait_for("an answer", attempt, 60)[0]
 
 
+def findings(cluster):
+    answer = json.loads(http("GET", cluster.nodes[0].http, "/cluster/findings")[1])
+    return [each["kind"] for each in answer["findings"]]
+
+
 def memory_of(node, figure="VmRSS"):
     with open(f"/proc/{node.process.pid}/status") as status:
         return int(re.search(figure + r":\s+(\d+)", status.read())[1]) * 1024
@@ -151,6 +156,26 @@ def test_progress_compaction_and_cancellation_of_watches():
                     break
 
 
+def test_calls_that_come_together_get_their_own_answers():
+    with EtcdCluster() as cluster:
+        client = cluster.client()
+        client.put(key=b"large", value=b"v" * 1_000_000)
+        puts = [{"key": b"k%d" % (n % 50), "value": b"%d" % n, "lease": 7 if n % 10 == 3 else 0} for n in range(2000)]
+        revisions = {}
+        for put, call in [(put, client.begin("put", **put)) for put in puts]:
+            if put["lease"]:
+                assert refusal(call.result) == (5, "requested lease not found")
+            else:
+                revisions[call.result().header.revision] = put["value"]
+        with client.watch() as watch:
+            watch.create(**ALL, start_revision=3)
+            assert {event.kv.mod_revision: event.kv.value for event in watch.events_through(1802)} == revisions
+        pairs = {pair.key: [pair] for pair in client.everything()}
+        keys = [b"k%d" % n if n % 2 else b"large" for n in range(100)]
+        for key, call in [(key, client.begin("range", key=key)) for key in keys]:
+            assert list(call.result().kvs) == pairs.get(key, [])
+
+
 def test_large_lists_and_revisions_come_whole():
     count, value = 40_000, b"v" * 2000
     with EtcdCluster(1, flags=["--fsync", "no"]) as cluster:
@@ -197,6 +222,14 @@ def test_watchers_that_never_read_cost_little():
         assert [event.kv.version for event in slow.events_through(last)] == list(range(1, 401))
 
 
+def test_a_stream_has_bounded_room_for_watchers():
+    with EtcdCluster(1) as cluster, cluster.client().watch() as watch:
+        def create_many():
+            for _ in range(200):
+                assert not watch.create(key=b"k" * 1_000_000).canceled
+        assert refusal(create_many) == (8, "too many requests")
+
+
 def test_limits_and_a_way_out_of_a_full_store():
     with EtcdCluster(1, flags=["--etcd-quota", "4MiB", "--etcd-keep-history", "all"]) as cluster:
         client, port = cluster.client(), cluster.nodes[0].etcd
@@ -217,9 +250,13 @@ def test_limits_and_a_way_out_of_a_full_store():
                 return True
         assert any(is_full() for _ in range(10))
         assert "NOSPACE" in etcdctl(port, "alarm", "list") and refusal(client.grant, TTL=5)[0] == 8
+        wait_for("the finding", lambda: "etcd_store_full" in findings(cluster))
         client.compact(revision=client.delete(key=b"k").header.revision)
         insist(client.put, key=b"k")
         assert etcdctl(port, "alarm", "list") == ""
+        wait_for("the end of the finding", lambda: "etcd_store_full" not in findings(cluster))
+        cluster.ctl("quota", "set", "etcd:default", "--bytes", "1MiB")
+        wait_for("the quota of the keyspace", lambda: is_full() and "NOSPACE" in etcdctl(port, "alarm", "list"))
 
 
 def test_a_small_transaction_takes_bounded_memory_and_work():
@@ -348,7 +385,7 @@ def test_no_other_door_touches_a_store():
                 body = [{"bytes_base64": base64.b64encode(word).decode()} for word in words]
                 assert http("POST", node.http, f"/command?keyspace={store}", body)[0] >= 400, call
         rows = re.findall(r'"(etcd\.[a-z-]+)"', (ROOT / "src/types/etcd/etcd_commands.cc").read_text())
-        assert len(rows) == 20 and all(isinstance(over_grpc(stub)(row.encode(), b"store"), Error) for row in rows)
+        assert len(rows) == 21 and all(isinstance(over_grpc(stub)(row.encode(), b"store"), Error) for row in rows)
         assert all(isinstance(resp(row.encode(), b"store"), Error) for row in rows)
         for path in ("/kv", "/kv/store", "/type/store", "/watch", "/indexes"):
             assert http("GET", node.http, f"{path}?keyspace={store}")[0] >= 400, path

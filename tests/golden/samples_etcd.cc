@@ -56,6 +56,7 @@ Samples samples_of_etcd_store() {
   run(etcd::Compact{7, true});
   run(etcd::Jump{true}, {.timeline = 1});
   samples["etcd/freed"] = stored(engine::Family::kData) + stored(engine::Family::kParts);
+  run(etcd::Puts{{{key, "first"}, {key, "second"}}}, {.timeline = 1});
   return samples;
 }
 

@@ -1,5 +1,5 @@
 flux_library(server_etcd
-  SOURCES call.cc context.cc errors.cc keeper.cc link.cc listing.cc logins.cc response.cc rules.cc tail.cc txn_form.cc watcher.cc
+  SOURCES call.cc context.cc errors.cc joiner.cc keeper.cc link.cc listing.cc logins.cc response.cc rules.cc tail.cc txn_form.cc watcher.cc
     auth_methods.cc kv_methods.cc lease_methods.cc lock_methods.cc maintenance_methods.cc watch_methods.cc
     inner_client.cc methods.cc snapshot.cc
     door.cc json.cc json_connection.cc pages.cc shared_port.cc

@@ -34,11 +34,14 @@ class Call final : public std::enable_shared_from_this<Call> {
   // Sends a command whose rights the handler has judged, and calls done(const Outcome&, Answer&).
   template <typename Request>
   void try_ask(const Request& request, auto done) {
-    context_.link.ask(
-        request, {.rules = rules_, .is_serializable = is_serializable_, .deadline = deadline()},
-        [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
-          if (self->note(outcome)) done(outcome, answer);
-        });
+    try_ask(context_.link, request, std::move(done));
+  }
+  // `way`: the link, or a joiner.
+  void try_ask(auto& way, const auto& request, auto done) {
+    way.ask(request, {.rules = rules_, .is_serializable = is_serializable_, .deadline = deadline()},
+            [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
+              if (self->note(outcome)) done(outcome, answer);
+            });
   }
   // The same, but an error ends the call, and a success calls done(Answer&).
   template <typename Request>

@@ -3,6 +3,7 @@
 
 #include <atomic>
 
+#include "server/etcd/joiner.h"
 #include "server/etcd/tail.h"
 
 namespace flux::server::etcd {
@@ -54,6 +55,8 @@ struct Context {
   const DoorOptions& options;
   Facts& facts;
   Link link{services, options};
+  Joiner<store::Get> gets{loop, link};
+  Joiner<store::Put> puts{loop, link};
   Logins logins{loop, link, options};
   Tail tail{loop, link, logins};
   OpenStreams streams{loop, facts};

@@ -18,20 +18,40 @@ Response range_response(std::string_view header, const std::shared_ptr<Listing>&
   return response;
 }
 
-void handle_range(const CallPtr& call) {
-  etcdpb::RangeRequest request;
-  if (!call->parse(request)) return;
-  if (rpc::CallStatus status = check_form(request); !is_ok(status)) return call->fail(std::move(status));
-  call->set_serializable(request.serializable());
-  const Rights* const rights = call->log_in();
-  if (rights == nullptr || !call->check_right(rights->allows(Use::kRead, range_of(request)))) return;
-  const store::Get first = Listing::first_page_of(request);
+using RangePtr = std::shared_ptr<etcdpb::RangeRequest>;
+
+void answer_range(const CallPtr& call, etcdpb::RangeRequest request, store::KeyPage page) {
+  const auto listing = std::make_shared<Listing>(call, std::move(request), page.before);
+  listing->run(std::move(page), [call, listing] { range_response(call->header(), listing).send(call); });
+}
+
+void read_range(const CallPtr& call, const RangePtr& request) {
+  const store::Get first = Listing::first_page_of(*request);
   call->ask(
       store::ReadKeys{.range = first.range, .revision = first.revision, .limit = first.limit, .values = first.values},
-      [call, request](store::KeyPage& page) mutable {
-        const auto listing = std::make_shared<Listing>(call, std::move(request), page.before);
-        listing->run(std::move(page), [call, listing] { range_response(call->header(), listing).send(call); });
-      });
+      [call, request](store::KeyPage& page) { answer_range(call, std::move(*request), std::move(page)); });
+}
+
+void handle_range(const CallPtr& call) {
+  const auto request = std::make_shared<etcdpb::RangeRequest>();
+  if (!call->parse(*request)) return;
+  if (rpc::CallStatus status = check_form(*request); !is_ok(status)) return call->fail(std::move(status));
+  call->set_serializable(request->serializable());
+  const Rights* const rights = call->log_in();
+  if (rights == nullptr || !call->check_right(rights->allows(Use::kRead, range_of(*request)))) return;
+  const store::Get get = Listing::first_page_of(*request);
+  if (!Joiner<store::Get>::takes(get)) return read_range(call, request);
+  call->try_ask(call->context().gets, get, [call, request](const Outcome& outcome, store::StepResult& result) {
+    if (!outcome.ok()) return call->fail(outcome.status);
+    result.page ? answer_range(call, std::move(*request), *std::move(result.page)) : read_range(call, request);
+  });
+}
+
+// The put, if the transaction is nothing else.
+const store::Put* only_put_of(const store::Txn& txn) {
+  const store::Block& block = txn.blocks.front();
+  return block.comparisons.empty() && block.success.size() == 1 ? std::get_if<store::Put>(block.success.data())
+                                                                : nullptr;
 }
 
 // Runs a transaction, completes the lists that its steps return, and then answers.
@@ -56,22 +76,30 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
 
  private:
   void send(const store::Txn& txn) {
-    Facts& facts = call_->context().facts;
     const uint16_t number = txn.number();
     if (number == store::Txn::kPutting && call_->context().is_over_quota())
-      return facts.lacks_space = true, call_->fail(errors::kNoSpace);
+      return call_->context().facts.lacks_space = true, call_->fail(errors::kNoSpace);
     call_->set_serializable(is_serializable(request_));
-    call_->try_ask(
-        txn, [self = shared_from_this(), number, &facts](const Outcome& outcome, store::Txn::Answer& results) {
-          const bool lacks_space = outcome.error == ErrorCode::kOutOfMemory || outcome.error == ErrorCode::kNoSpace;
-          if (number == store::Txn::kPutting && facts.lacks_space != lacks_space) facts.lacks_space = lacks_space;
-          if (!outcome.ok()) return self->call_->fail(outcome.status);
-          if (number != store::Txn::kReading) self->call_->note_written(), facts.bytes = outcome.head.bytes;
-          self->results_ = std::move(results);
-          self->note_steps(self->request_);
-          self->listings_.resize(self->results_.size());
-          self->complete_lists();
-        });
+    const store::Put* const put = only_put_of(txn);
+    if (put == nullptr || !Joiner<store::Put>::takes(*put))
+      return call_->try_ask(txn, std::bind_front(&TxnCall::take, shared_from_this(), number));
+    call_->try_ask(call_->context().puts, *put,
+                   [self = shared_from_this()](const Outcome& outcome, const store::StepResult& result) {
+                     store::Txn::Answer results = {{.has_succeeded = true}, result};
+                     self->take(store::Txn::kPutting, outcome, results);
+                   });
+  }
+
+  void take(uint16_t number, const Outcome& outcome, store::Txn::Answer& results) {
+    Facts& facts = call_->context().facts;
+    const bool lacks_space = outcome.error == ErrorCode::kOutOfMemory || outcome.error == ErrorCode::kNoSpace;
+    if (number == store::Txn::kPutting && facts.lacks_space != lacks_space) facts.lacks_space = lacks_space;
+    if (!outcome.ok()) return call_->fail(outcome.status);
+    if (number != store::Txn::kReading) call_->note_written(), facts.bytes = outcome.head.bytes;
+    results_ = std::move(results);
+    note_steps(request_);
+    listings_.resize(results_.size());
+    complete_lists();
   }
 
   void note_steps(const etcdpb::TxnRequest& block) {

@@ -68,7 +68,7 @@ class RunsAtOnce final : public env::Executor {
 };
 
 void give_to_store(std::string_view bytes, api::KvService& kv) {
-  constexpr int kCommands = store::EndImport::kNumber - store::ReadHead::kNumber + 1;
+  constexpr int kCommands = store::Puts::kNumber - store::ReadHead::kNumber + 1;
   for (Decoder in(bytes); in.remaining() > 0;) {
     const auto number = static_cast<uint16_t>(store::ReadHead::kNumber + in.u8() % kCommands);
     const store::Encoded command{number, std::string(in.bytes())};

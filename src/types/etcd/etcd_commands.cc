@@ -104,9 +104,19 @@ class Run {
     const size_t answer_bytes = txn.number() == Txn::kReading ? kKeyPageBytes : kWriteAnswerBytes;
     const Refusal refusal = run_transaction(*store_, txn, answer_bytes, results);
     has_changed_ = has_changed_ || head().revision != before;
-    // Ticks alone would fall behind many writers.
-    if (head().events / kEventsBetweenFreeing != events / kEventsBetweenFreeing) store_->history().free_some();
+    free_after_writing(events);
     return refusal;
+  }
+
+  Refusal run(const Puts& joined, Nothing&) {
+    const auto is_right = [](const Put& put) { return put.is_valid() && put.is_plain(); };
+    if (joined.puts.empty() || !std::ranges::all_of(joined.puts, is_right)) return Refusal::kMalformed;
+    const uint64_t events = head().events;
+    History& history = store_->history();
+    for (const Put& put : joined.puts)
+      history.put(put.key, put.value, 0, history.find(put.key)), history.end_revision();
+    free_after_writing(events);
+    return changed();
   }
 
   Refusal run(const Compact& compact, Nothing&) {
@@ -208,6 +218,11 @@ class Run {
 
  private:
   Refusal changed() { return has_changed_ = true, Refusal::kNone; }
+
+  // Ticks alone would fall behind many writers.
+  void free_after_writing(uint64_t events_before) {
+    if (head().events / kEventsBetweenFreeing != events_before / kEventsBetweenFreeing) store_->history().free_some();
+  }
 
   // No store is as fast as the time, which therefore lies ahead of every timeline, also after several restores. A step
   // beyond it would end that, so it is only for a clock that is behind.
@@ -322,6 +337,7 @@ Rows etcd_rows() {
       store_row<Txn, kReads>("etcd.txn", kSome, Txn::kReading),
       store_row<Txn, kFrees>("etcd.txn", kSome, Txn::kDeleting),
       store_row<Txn, kGrows>("etcd.txn", kSome, Txn::kPutting),
+      store_row<Puts, kGrows>("etcd.puts", kSmall),
       store_row<Compact, kFrees>("etcd.compact", kSome),
       store_row<Grant, kGrows>("etcd.grant", kSmall),
       store_row<Revoke, kFrees>("etcd.revoke", kSome),

@@ -178,6 +178,9 @@ struct Put {
   bool returns_previous = false;
   bool keeps_value = false;
   bool keeps_lease = false;
+  bool is_valid() const { return !key.empty() && key.size() <= kKeyBytesMax && value.size() <= kValueBytesMax; }
+  // Whether no state of the store can refuse it, and it returns nothing.
+  bool is_plain() const { return lease == 0 && !returns_previous && !keeps_value && !keeps_lease; }
   static void fields(auto& self, auto& io) {
     io(self.key, self.value, self.lease, flags(self.returns_previous, self.keeps_value, self.keeps_lease));
   }
@@ -257,7 +260,7 @@ struct Revoke {
   static void fields(auto& self, auto& io) { io(self.id); }
 };
 
-// Returns the seconds of each lease, or 0 if it is gone.
+// Returns the seconds of each lease, or 0 if it is gone or due.
 struct Renew {
   static constexpr uint16_t kNumber = 313;
   using Answer = std::vector<int64_t>;
@@ -299,6 +302,14 @@ struct Jump {
   static void fields(auto& self, auto& io) { io(self.is_forced); }
 };
 
+// Gives each plain put a revision of its own. The last one gets that of the reply.
+struct Puts {
+  static constexpr uint16_t kNumber = 320;
+  using Answer = Nothing;
+  std::vector<Put> puts;
+  static void fields(auto& self, auto& io) { io(self.puts); }
+};
+
 // --- Imports ---------------------------------------------------------------------------------------------------------
 
 // Closes a store without events, leases and users, or discards the import that Stamp::import names. Without an import,
@@ -330,6 +341,6 @@ struct EndImport {
   static void fields(auto& self, auto& io) { io(self.revision, self.compacted, self.jumps); }
 };
 
-constexpr bool is_of_store(uint16_t number) { return ReadHead::kNumber <= number && number <= EndImport::kNumber; }
+constexpr bool is_of_store(uint16_t number) { return ReadHead::kNumber <= number && number <= Puts::kNumber; }
 
 }  // namespace flux::types::etcd

@@ -10,8 +10,7 @@ bool is_well_formed(const Txn& txn, size_t depth, size_t& next) {
     if (const auto* const nested = std::get_if<Nested>(&step))
       return nested->block == next && is_well_formed(txn, depth + 1, next);
     const auto* const put = std::get_if<Put>(&step);
-    return put == nullptr ||
-           (!put->key.empty() && put->key.size() <= kKeyBytesMax && put->value.size() <= kValueBytesMax);
+    return put == nullptr || put->is_valid();
   };
   const Block& block = txn.blocks[next++];
   return std::ranges::all_of(block.success, is_valid) && std::ranges::all_of(block.failure, is_valid);
