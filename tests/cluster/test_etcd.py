@@ -66,6 +66,8 @@ def test_etcdctl_knows_the_members():
         wait_for("the new leader", lambda: cluster.store_leader() is follower)
         assert [line.split(", ")[4] for line in etcdctl(ports, "endpoint", "status").splitlines()].count("true") == 1
         assert 'etcd_server_has_leader 1' in http("GET", ports[0], "/metrics")[1]
+        serving = b"\x08\x01"
+        assert cluster.client().channel.unary_unary("/grpc.health.v1.Health/Check")(b"", 30) == serving
 
 
 def test_watches_and_leases_outlast_leaders_and_moves():
@@ -111,6 +113,7 @@ def test_a_lease_ends_late_and_never_in_an_outage():
             for node in cluster.nodes[1:]:
                 node.kill()
             assert refusal(watch.next) == (14, "no leader") == refusal(wants_leader.put, key=b"k")
+        assert refusal(client.range, key=b"k") == (14, "no leader")
         assert http("GET", cluster.nodes[0].etcd, "/health") == (503, '{"health":"false"}')
         assert client.range(key=b"k", serializable=True).count == 0 and client.status().leader == 0
         wait_for("the end of the lease's time", lambda: time.monotonic() > granted + 5)
@@ -186,6 +189,9 @@ def test_large_lists_and_revisions_come_whole():
             whole.create(**ALL, prev_kv=True)
             fragments.create(**ALL, prev_kv=True, fragment=True)
             other.create(key=b"z")
+            # An empty response would tell these of a progress that they have not asked for.
+            other.create(**prefix(b"key/"), filters=[kv.WatchCreateRequest.NODELETE])
+            other.create(key=b"key/00000000+")
             deletion = client.delete(**prefix(b"key/"), prev_kv=True)
             assert deletion.deleted == count and [pair.value for pair in deletion.prev_kvs] == [value] * count
             assert [event.prev_kv for event in whole.next().events] == list(deletion.prev_kvs)
@@ -193,7 +199,8 @@ def test_large_lists_and_revisions_come_whole():
             while parts[-1].fragment:
                 parts.append(fragments.next())
             assert sum(len(part.events) for part in parts) == count and max(part.ByteSize() for part in parts) < 2 << 20
-            assert other.events_through(client.put(key=b"z").header.revision)[0].kv.key == b"z"
+            client.put(key=b"z")
+            assert [event.kv.key for event in other.next().events] == [b"z"]
         assert client.range(**ALL, revision=filled).kvs == deletion.prev_kvs
         page = client.range(key=b"key/00039000", range_end=b"l", revision=filled, limit=10)
         assert (page.count, page.more, page.kvs[0].key) == (1000, True, b"key/00039000")
@@ -366,6 +373,18 @@ def test_the_json_gateway_refuses_bad_requests():
         assert answers.count(b"200 OK") == 2 and b'"kvs":[{"key":"YQ==","create_revision":"2"' in answers
         status, text = http("POST", port, "/v3/kv/lease/revoke", {"ID": 5})
         assert (status, json.loads(text)["code"]) == (404, 5)
+
+
+def test_the_json_gateway_takes_each_message_of_a_stream():
+    with EtcdCluster(1) as cluster:
+        cluster.client().grant(TTL=100, ID=1)
+        cluster.client().grant(TTL=200, ID=2)
+        body = b'{"ID":1}\n{"ID":2} {"ID":3}'
+        with socket.create_connection(("127.0.0.1", cluster.nodes[0].etcd), 20) as connection:
+            connection.sendall(b"POST /v3/lease/keepalive HTTP/1.0\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
+            lines = connection.makefile("rb").read().partition(b"\r\n\r\n")[2].splitlines()
+        results = [json.loads(line)["result"] for line in lines]
+        assert [(each["ID"], each.get("TTL")) for each in results] == [("1", "100"), ("2", "200"), ("3", None)]
 
 
 def test_no_other_door_touches_a_store():

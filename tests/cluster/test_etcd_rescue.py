@@ -170,6 +170,27 @@ def test_a_cut_over_fails_while_etcd_has_a_writer():
         assert findings(cluster).count("etcd_store_importing") == 1
 
 
+def test_a_cut_over_fails_if_the_copy_has_keys_that_the_source_lacks():
+    with Etcd() as etcd, EtcdCluster(1) as cluster:
+        source, command = Client(etcd.port), ["import", "--follow", f"etcd://{etcd.address}"]
+        source.put(key=b"a")
+        revision = source.put(key=b"b").header.revision
+        with subprocess.Popen(["timeout", "120", BIN / "fluxctl", "--endpoints", f"127.0.0.1:{cluster.nodes[0].http}",
+                               *command], stdout=subprocess.DEVNULL) as follower:
+            status = ("-o", "json", "etcd", "status")
+            wait_for("the copy", lambda: json.loads(cluster.ctl(*status))["stores"][0]["revision"] == revision, 60)
+            follower.terminate()
+        # A wiped etcd has the same id, and here it comes to the same revision.
+        etcd.end()
+        shutil.rmtree(etcd.dir / "data")
+        etcd.start().wait_ready()
+        source = Client(etcd.port)
+        source.put(key=b"c")
+        assert source.delete(key=b"c").header.revision == revision
+        assert "differs from the source at the key a" in cluster.ctl(*command, "--cut-over", ok=False)
+        assert "being imported" in refusal(cluster.client().revision)[1]
+
+
 def test_a_running_etcd_is_imported_with_its_revisions():
     with Etcd() as etcd, EtcdCluster() as cluster:
         populate(Client(etcd.port))
