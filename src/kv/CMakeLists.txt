@@ -7,7 +7,7 @@ flux_library(kv
   DEPS index types api engine base)
 
 flux_test(kv
-  SOURCES change_feeds_test.cc engines_agree_test.cc erasures_test.cc hash_test.cc indexes_test.cc json_test.cc load_test.cc numbers_test.cc runs_test.cc shard_export_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
+  SOURCES change_feeds_test.cc engines_agree_test.cc erasures_test.cc etcd_store_test.cc hash_test.cc indexes_test.cc json_test.cc load_test.cc numbers_test.cc runs_test.cc shard_export_test.cc shard_model_test.cc shard_move_test.cc shards_test.cc
     state_machine_test.cc stream_options_test.cc string_history_test.cc transactions_test.cc types_test.cc versions_test.cc work_test.cc
   DEPS kv env_testing)
 

@@ -80,6 +80,23 @@ def test_a_whole_restore_makes_an_unwritten_store_jump():
             assert found.count == 0 and found.header.revision > max(seen, 10**9)
 
 
+def test_no_door_keeps_the_passwords_from_before_a_restore():
+    with Repository() as repository, EtcdCluster(flags=["--workers", "1"]) as cluster:
+        first, second, _ = cluster.ports()
+        Client(first).put(key=b"k")
+        repository.create(cluster)
+
+        def set_up(password):
+            for step in (f"user add root:{password}", "user grant-role root root", "auth enable"):
+                etcdctl(first, *step.split())
+        set_up("old")
+        Client(second).as_user("root", "old").range(key=b"k")
+        repository.restore(cluster, "-k", "etcd:default", "--existing", "replace", "--yes")
+        set_up("new")
+        assert refusal(Client(second).authenticate, name="root", password="old")[0] == 3
+        assert Client(second).as_user("root", "new").range(key=b"k").count == 1
+
+
 def test_the_revision_jumps_after_a_failover_that_loses_writes():
     with EtcdCluster(1) as cluster:
         primary, standby = cluster.nodes[0], cluster.join("n2", "standby")

@@ -8,7 +8,7 @@ import redis
 
 import etcd_api
 from backups import Repository
-from cluster import Cluster, wait_for
+from cluster import Cluster, http, wait_for
 from gateway import Gateway
 from test_grpc import Stub
 from upgrade.fixtures import open_fixture
@@ -135,6 +135,15 @@ def test_a_lease_with_more_keys_than_a_revision_may_delete():
         wait_for("the end of the lease", lambda: client.time_to_live(ID=lease).TTL == -1, 120)
         counts = [client.range(**etcd_api.ALL, count_only=True, revision=before + step).count for step in range(3)]
         assert counts == [limit + 1, 1, 0]
+
+
+def test_a_deletion_whose_answer_is_too_large_for_json_is_not_called_refused():
+    with etcd_api.EtcdCluster(1, flags=["--fsync", "no"]) as cluster:
+        cluster.client().fill(280, b"v" * 1_000_000)
+        everything, port = {"key": "AA==", "range_end": "AA=="}, cluster.nodes[0].etcd
+        assert "256 MiB" in http("POST", port, "/v3/kv/range", everything, 60)[1]
+        assert "timed out" in http("POST", port, "/v3/kv/deleterange", {**everything, "prev_kv": True}, 60)[1]
+        assert not cluster.client().everything()
 
 
 def test_a_feed_has_all_changes_of_a_request_or_the_request_is_refused():

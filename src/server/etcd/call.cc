@@ -48,23 +48,25 @@ bool Call::check_right(bool has_it) {
   return has_it;
 }
 
-void Call::check_leases(std::vector<int64_t> ids, Use use, env::Task then) {
+void Call::check_leases(std::vector<int64_t> ids, env::Task then) {
   if (!ids.empty() && log_in()->is_root()) ids.clear();
-  check_lease_keys(std::move(ids), "", use, std::move(then));
+  leases_judged_at_.reset();
+  check_lease_keys(std::move(ids), "", std::move(then));
 }
 
-void Call::check_lease_keys(std::vector<int64_t> ids, const std::string& from, Use use, env::Task then) {
+void Call::check_lease_keys(std::vector<int64_t> ids, const std::string& from, env::Task then) {
   if (ids.empty()) return then();
   const store::ReadLease read{.id = ids.back(), .keys_from = from};
-  try_ask(read, [this, ids = std::move(ids), use, then = std::move(then)](const Outcome& outcome,
-                                                                          store::LeasePage& page) mutable {
-    if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return fail(outcome.status);
-    const Rights* const rights = log_in();
-    const auto is_allowed = [&](const std::string& key) { return rights->allows(use, {key}); };
-    if (rights == nullptr || !check_right(std::ranges::all_of(page.keys, is_allowed))) return;
-    if (!page.has_more) ids.pop_back();
-    check_lease_keys(std::move(ids), page.has_more ? page.keys.back() + '\0' : "", use, std::move(then));
-  });
+  try_ask(read,
+          [this, ids = std::move(ids), then = std::move(then)](const Outcome& outcome, store::LeasePage& page) mutable {
+            if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return fail(outcome.status);
+            if (!leases_judged_at_) leases_judged_at_ = outcome.head.revision;
+            const Rights* const rights = log_in();
+            const auto is_allowed = [&](const std::string& key) { return rights->allows(Use::kWrite, {key}); };
+            if (rights == nullptr || !check_right(std::ranges::all_of(page.keys, is_allowed))) return;
+            if (!page.has_more) ids.pop_back();
+            check_lease_keys(std::move(ids), page.has_more ? page.keys.back() + '\0' : "", std::move(then));
+          });
 }
 
 bool Call::note(const Outcome& outcome) {

@@ -28,8 +28,10 @@ class Call final : public std::enable_shared_from_this<Call> {
 
   // Ends the call with an error that follows from the rules, unless there are newer ones.
   void deny(rpc::CallStatus why);
-  // Runs `then` if the client may use all keys of these leases so. REQUIRES: log_in() has succeeded.
-  void check_leases(std::vector<int64_t> ids, Use use, env::Task then);
+  // Runs `then` if the client may write all keys of these leases. REQUIRES: log_in() has succeeded.
+  void check_leases(std::vector<int64_t> ids, env::Task then);
+  // The revision at which that has begun; none if the client may write any key.
+  std::optional<int64_t> leases_judged_at() const { return leases_judged_at_; }
 
   // Sends a command whose rights the handler has judged, and calls done(const Outcome&, Answer&).
   template <typename Request>
@@ -66,8 +68,6 @@ class Call final : public std::enable_shared_from_this<Call> {
   // Notes a change of the memory that the answer takes. Returns false if it has ended the call, for lack of room.
   bool hold(size_t bytes, size_t instead_of);
   size_t held_bytes() const { return held_bytes_; }
-  // From now on no error may say that nothing has changed.
-  void note_written() { has_written_ = true; }
 
   // The outcome of the last ask(), and the field `header` that follows from it.
   const Outcome& newest() const { return newest_; }
@@ -75,7 +75,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   // Ends the call with a response, which gets the header.
   void answer(const google::protobuf::MessageLite& response) { answer(response.SerializeAsString()); }
   void answer(std::string_view fields = {});
-  void fail(rpc::CallStatus why) { exchange_->finish(has_written_ ? errors::kTimedOut : std::move(why)); }
+  void fail(rpc::CallStatus why) { exchange_->fail(std::move(why)); }
 
  private:
   MonoTime deadline() const { return exchange_->caller().deadline; }
@@ -83,7 +83,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   void run_with_new_rules();
   // Returns false if the handler runs again.
   bool note(const Outcome& outcome);
-  void check_lease_keys(std::vector<int64_t> ids, const std::string& from, Use use, env::Task then);
+  void check_lease_keys(std::vector<int64_t> ids, const std::string& from, env::Task then);
 
   Context& context_;
   const ExchangePtr exchange_;
@@ -94,7 +94,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   ByteShare share_{context_.options.waiting_bytes};
   uint32_t refreshes_ = 0;
   bool is_serializable_ = false;
-  bool has_written_ = false;
+  std::optional<int64_t> leases_judged_at_;
   Outcome newest_;
 };
 

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "rpc/call.h"
+#include "server/etcd/errors.h"
 
 namespace flux::server::etcd {
 
@@ -44,9 +45,13 @@ class Exchange {
   virtual void when_writable(env::Task task) = 0;
 
   void add_message(std::string_view bytes) { begin_message(bytes.size()), append(bytes); }
+  // From now on no error may say that nothing has changed.
+  void note_written() { has_written_ = true; }
+  void fail(rpc::CallStatus why) { finish(has_written_ ? errors::kTimedOut : std::move(why)); }
 
  private:
   const Caller caller_;
+  bool has_written_ = false;
 };
 
 using ExchangePtr = std::shared_ptr<Exchange>;

@@ -9,7 +9,9 @@ constexpr size_t kJoinedStepsMax = 64;
 constexpr size_t kJoinedPutBytesMax = 4_KiB;
 
 bool can_join(const store::Get& get) { return get.range.is_single() && get.revision == 0; }
-bool can_join(const store::Put& put) { return put.is_plain() && put.key.size() + put.value.size() <= kJoinedPutBytesMax; }
+bool can_join(const store::Put& put) {
+  return put.is_plain() && put.key.size() + put.value.size() <= kJoinedPutBytesMax;
+}
 
 void send_joined(Link& link, const std::vector<store::Get>& gets, const Terms& terms, auto waiting) {
   link.ask(store::Txn{{{.success = {gets.begin(), gets.end()}}}}, terms,

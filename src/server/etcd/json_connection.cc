@@ -222,7 +222,7 @@ class HttpConnection::JsonExchange final : public Exchange {
   void begin_message(size_t size) override {
     size_ = size, message_.clear();
     if (size > kJsonMessageBytesMax)
-      finish(Error{rpc::Code::kResourceExhausted, "the response has over 256 MiB; use a limit, or gRPC"});
+      fail(Error{rpc::Code::kResourceExhausted, "the response has over 256 MiB; use a limit, or gRPC"});
   }
   void append(std::string_view bytes) override {
     const auto connection = open_connection();

@@ -70,8 +70,7 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
     if (rights->is_root()) return send(txn);
     // A client that shares a lease could otherwise keep its owner from revoking it.
     std::vector<int64_t> leases = leases_of(txn);
-    call_->check_leases(std::move(leases), Use::kWrite,
-                        [self = shared_from_this(), txn = std::move(txn)] { self->send(txn); });
+    call_->check_leases(std::move(leases), [self = shared_from_this(), txn = std::move(txn)] { self->send(txn); });
   }
 
  private:
@@ -95,7 +94,7 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
     const bool lacks_space = outcome.error == ErrorCode::kOutOfMemory || outcome.error == ErrorCode::kNoSpace;
     if (number == store::Txn::kPutting && facts.lacks_space != lacks_space) facts.lacks_space = lacks_space;
     if (!outcome.ok()) return call_->fail(outcome.status);
-    if (number != store::Txn::kReading) call_->note_written(), facts.bytes = outcome.head.bytes;
+    if (number != store::Txn::kReading) call_->exchange()->note_written(), facts.bytes = outcome.head.bytes;
     results_ = std::move(results);
     note_steps(request_);
     listings_.resize(results_.size());

@@ -27,40 +27,44 @@ void handle_grant(const CallPtr& call) {
 void handle_revoke(const CallPtr& call) {
   etcdpb::LeaseRequest request;
   if (!call->parse(request) || call->log_in() == nullptr) return;
-  call->check_leases({request.id()}, Use::kWrite, [call, id = request.id()] {
-    call->ask(store::Revoke{id}, [call](store::Nothing&) { call->answer(); });
+  call->check_leases({request.id()}, [call, id = request.id()] {
+    call->ask(store::Revoke{id, call->leases_judged_at()}, [call](store::Nothing&) { call->answer(); });
   });
 }
 
-void add_lease_keys(const CallPtr& call, etcdpb::LeaseTimeToLiveResponse response, store::LeasePage& page) {
-  for (std::string& key : page.keys) response.add_keys(std::move(key));
-  if (!page.has_more) return call->answer(response);
-  const std::string from = *response.keys().rbegin() + '\0';
-  const store::ReadLease read{.id = response.id(), .keys_from = from};
-  call->ask_more(read, [call, response = std::move(response)](store::LeasePage& next) mutable {
-    add_lease_keys(call, std::move(response), next);
-  });
-}
-
-void tell_time_to_live(const CallPtr& call, const store::ReadLease& read) {
-  call->try_ask(read, [call, id = read.id](const Outcome& outcome, store::LeasePage& page) {
+// `response` has the keys of the earlier pages.
+void tell_time_to_live(const CallPtr& call, etcdpb::LeaseTimeToLiveResponse response, const store::ReadLease& read) {
+  call->try_ask(read, [call, response = std::move(response), id = read.id](const Outcome& outcome,
+                                                                           store::LeasePage& page) mutable {
     if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return call->fail(outcome.status);
+    const Rights* const rights = call->log_in();
+    if (rights == nullptr) return;
+    for (std::string& key : page.keys) {
+      if (!call->check_right(rights->allows(Use::kRead, {key})) || !call->hold(sizeof(key) + key.size(), 0)) return;
+      response.add_keys(std::move(key));
+    }
+    if (call->held_bytes() > INT32_MAX)
+      return call->fail(Error{rpc::Code::kResourceExhausted, "the keys of the lease have over 2 GiB"});
+    if (page.has_more) {
+      const std::string from = *response.keys().rbegin() + '\0';
+      return tell_time_to_live(call, std::move(response), {.id = id, .keys_from = from});
+    }
+    if (!outcome.ok()) response.clear_keys();
     // Some of the present tick has passed. Like etcd's, the seconds are rounded down.
     const uint64_t ticks = page.lease.due - std::min(page.lease.due, outcome.head.tick + 2);
-    etcdpb::LeaseTimeToLiveResponse response;
     response.set_id(id);
     response.set_ttl(outcome.ok() ? static_cast<int64_t>(ticks / store::kTicksInSecond) : -1);
     response.set_grantedttl(page.lease.seconds);
-    add_lease_keys(call, std::move(response), page);
+    call->answer(response);
   });
 }
 
 void handle_time_to_live(const CallPtr& call) {
   etcdpb::LeaseTimeToLiveRequest request;
   if (!call->parse(request) || call->log_in() == nullptr) return;
-  if (!request.keys()) return tell_time_to_live(call, {.id = request.id()});
-  call->check_leases({request.id()}, Use::kRead,
-                     [call, id = request.id()] { tell_time_to_live(call, {.id = id, .keys_from = ""}); });
+  store::ReadLease read{.id = request.id()};
+  if (request.keys()) read.keys_from = "";
+  tell_time_to_live(call, {}, read);
 }
 
 void add_leases(const CallPtr& call, etcdpb::LeaseLeasesResponse response,
@@ -104,7 +108,7 @@ class KeepAliveStream final : public std::enable_shared_from_this<KeepAliveStrea
     waiting_.erase(waiting_.begin(), end);
     Call::start(context_, exchange_, {}, [self = shared_from_this(), renew](const CallPtr& call) {
       if (call->log_in() == nullptr) return;
-      call->check_leases(renew.ids, Use::kWrite, [self, call, renew] {
+      call->check_leases(renew.ids, [self, call, renew] {
         call->ask(renew,
                   [self, call, renew](const auto& seconds) { self->answer(call->header(), renew.ids, seconds); });
       });

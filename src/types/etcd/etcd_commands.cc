@@ -137,6 +137,7 @@ class Run {
   Refusal run(const Revoke& revoke, Nothing&) {
     const std::optional<LeaseInfo> lease = store_->leases().find(revoke.id);
     if (!lease) return Refusal::kLeaseNotFound;
+    if (revoke.judged_at && store_->leases().has_got_keys_after(*lease, *revoke.judged_at)) return Refusal::kOldRules;
     if (!store_->leases().fits_one_revision(*lease)) return Refusal::kTooManyKeys;
     store_->leases().revoke(*lease);
     return changed();
@@ -168,7 +169,7 @@ class Run {
   Refusal run(const SetRules& set, Nothing&) {
     if (set.rules.empty() || set.rules.size() > kRulesBytesMax) return Refusal::kMalformed;
     store_->parts().put(Name(Tag::kRules).bytes(), set.rules);
-    ++head().rules;
+    renumber_rules();
     return changed();
   }
 
@@ -183,7 +184,11 @@ class Run {
     if (begin.revision < 1 || begin.revision > kRevisionMax || (begin.import && begin.import->id == 0))
       return Refusal::kMalformed;
     if (!head().import && head().events + head().leases + head().rules > 0) return Refusal::kNotEmpty;
+    // A restore or a recovery may have taken back the end of the open import, and then the store must still jump.
+    const Head old = head();
     store_ = &keys_.create<EtcdStore>(0);
+    head().is_loaded = old.is_loaded, head().timeline = old.import ? old.timeline : stamp_.timeline;
+    if (!begin.import && old.is_loaded) return changed();
     if (!begin.import) return keys_.erase(0), has_changed_ = false, Refusal::kNone;
     head().import = begin.import;
     head().revision = head().horizon = begin.revision;
@@ -211,8 +216,7 @@ class Run {
     if (end.revision != head().revision) return Refusal::kFutureRevision;
     head().import.reset();
     head().compacted = end.compacted;
-    head().timeline = stamp_.timeline;
-    if (end.jumps) jump();
+    if (end.jumps || head().must_jump(stamp_.timeline)) jump();
     return changed();
   }
 
@@ -226,14 +230,20 @@ class Run {
 
   // No store is as fast as the time, which therefore lies ahead of every timeline, also after several restores. A step
   // beyond it would end that, so it is only for a clock that is behind.
-  void jump() {
+  int64_t beyond_all_seen() {
     constexpr int64_t kStep = 1'000'000'000, kRevisionsInMilli = 100, kBeginOf2026 = 1'767'225'600'000;
     const int64_t millis = static_cast<int64_t>(keys_.time_of_day().value()) - kBeginOf2026;
     const int64_t by_time = kRevisionsInMilli * millis;
-    head().revision = head().compacted = by_time > std::max(head().revision, kStep) ? by_time : head().revision + kStep;
+    return by_time > std::max(head().revision, kStep) ? by_time : head().revision + kStep;
+  }
+
+  // Doors may still have the rules of another timeline, so no number may come twice.
+  void renumber_rules() { head().rules = std::max(head().rules + 1, static_cast<uint64_t>(beyond_all_seen())); }
+
+  void jump() {
+    if (head().rules > 0) renumber_rules();
+    head().revision = head().compacted = beyond_all_seen();
     store_->history().raise_horizon(head().revision);
-    // Doors may have other rules of the same number.
-    if (head().rules > 0) head().rules = std::max(head().rules + 1, static_cast<uint64_t>(head().revision));
     head().timeline = std::max(head().timeline, stamp_.timeline);
     head().is_loaded = false;
     has_changed_ = true;

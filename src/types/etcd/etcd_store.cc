@@ -51,6 +51,7 @@ void EtcdStore::import_piece(std::string_view contents) {
                      : parts_.put(pairs[i], pairs[i + 1]);
   }
   head_.is_loaded = true;
+  head_.timeline = 0;  // it has counted the recoveries of another cluster
 }
 
 std::optional<Record> EtcdStore::finish() {

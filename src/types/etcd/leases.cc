@@ -61,6 +61,17 @@ void Leases::renew(LeaseInfo lease) {
   store(lease);
 }
 
+bool Leases::has_got_keys_after(const LeaseInfo& lease, int64_t revision) const {
+  const Name all = Name(Tag::kAttached).lease(lease.id);
+  uint64_t keys = 0;
+  bool has = false;
+  parts_.walk(all.bytes(), key_after(all.bytes()), [&](std::string_view, std::string_view attached_at) {
+    has = parts_.decode<int64_t>(attached_at) > revision;
+    return !has && ++keys <= kTouchedKeysMax;
+  });
+  return has;
+}
+
 bool Leases::fits_one_revision(const LeaseInfo& lease) const {
   if (head_.keys <= kTouchedKeysMax) return true;
   const Name all = Name(Tag::kAttached).lease(lease.id);

@@ -18,6 +18,7 @@ class Leases {
   // REQUIRES: there is no such lease.
   void grant(int64_t id, int64_t seconds);
   void renew(LeaseInfo lease);
+  bool has_got_keys_after(const LeaseInfo& lease, int64_t revision) const;
   // Whether revoke() can delete all its keys at once.
   bool fits_one_revision(const LeaseInfo& lease) const;
   // Deletes up to kTouchedKeysMax keys of the lease in one revision, and the lease with its last key. Returns their

@@ -106,7 +106,7 @@ struct Head {
   uint64_t events = 0;
   uint64_t leases = 0;
   uint64_t bytes = 0;  // of all parts but the tree, approximately
-  uint64_t rules = 0;  // counts the changes of users and roles
+  uint64_t rules = 0;  // grows with each change of users and roles
   uint64_t timeline = 0;
   bool is_loaded = false;  // from a backup, and the revision has not jumped since
   std::optional<Import> import;

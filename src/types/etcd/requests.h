@@ -257,7 +257,9 @@ struct Revoke {
   static constexpr uint16_t kNumber = 312;
   using Answer = Nothing;
   int64_t id = 0;
-  static void fields(auto& self, auto& io) { io(self.id); }
+  // The revision at which the sender has judged the client's rights to the lease's keys. A later key means kOldRules.
+  std::optional<int64_t> judged_at = {};
+  static void fields(auto& self, auto& io) { io(self.id, self.judged_at); }
 };
 
 // Returns the seconds of each lease, or 0 if it is gone or due.

@@ -1,0 +1,90 @@
+// Goal: the rules of an etcd store that no client can time: late keys of a lease, and stores of another timeline.
+#include <gtest/gtest.h>
+
+#include "kv/testing/shard_group.h"
+#include "types/etcd/sending.h"
+
+namespace flux::kv::testing {
+namespace {
+
+namespace etcd = types::etcd;
+
+class EtcdStoreTest : public ::testing::Test {
+ protected:
+  static constexpr int64_t kJumped = 1'000'000'000;
+
+  EtcdStoreTest() {
+    EXPECT_TRUE(group.configure(1, {cut(Cut::kOwn, 1), cut(Cut::kOwn, 2)}));
+    EXPECT_TRUE(group.did(SetVersion{kVersion3}));
+  }
+
+  etcd::Refusal run(const auto& request, etcd::Stamp stamp = {}) {
+    const etcd::Encoded command = etcd::Encoded::of(stamp, request);
+    const std::string answer = group.run(command.operation()).value;
+    const etcd::Reply reply = etcd::read_reply(answer).value();
+    head = reply.head;
+    return reply.refusal;
+  }
+  void put(std::string_view key, int64_t lease = 0, etcd::Stamp stamp = {}) {
+    EXPECT_EQ(run(etcd::Txn{{{.success = {etcd::Put{key, "v", lease}}}}}, stamp), etcd::Refusal::kNone);
+  }
+  // As a backup and its restore do.
+  void replace_by_copy() {
+    Rng rng(1);
+    const api::GetRequest get{.keys = {&etcd::kStoreKey, 1}, .query = {api::Aspect::kContents}};
+    group.machine().read({.what = get}, {}, rng, group.outcome);
+    const std::string contents(group.outcome.items.at(0).value);
+    EXPECT_TRUE(group
+                    .run(api::Load{.key = etcd::kStoreKey,
+                                   .mode = api::Load::Mode::kReplace,
+                                   .type = api::ValueType::kEtcd,
+                                   .contents = contents})
+                    .applied);
+  }
+
+  ShardGroup group{1};
+  etcd::Head head;
+};
+
+TEST_F(EtcdStoreTest, a_revocation_deletes_no_key_that_was_not_judged) {
+  run(etcd::Grant{9, 100});
+  put("judged", 9);
+  const int64_t judged_at = head.revision;
+  put("late", 9);
+  const int64_t judged_again_at = head.revision;
+  EXPECT_EQ(run(etcd::Revoke{9, judged_at}), etcd::Refusal::kOldRules);
+  EXPECT_EQ(head.keys, 2U);
+  put("late", 9);
+  EXPECT_EQ(run(etcd::Revoke{9, judged_again_at}), etcd::Refusal::kNone) << "a new value needs no other right";
+  EXPECT_EQ(head.keys, 0U);
+}
+
+TEST_F(EtcdStoreTest, a_loaded_store_forgets_the_recoveries_of_its_old_cluster) {
+  put("k", 0, {.timeline = 3});
+  replace_by_copy();
+  put("k");
+  const int64_t seen = head.revision;
+  EXPECT_FALSE(head.must_jump(0));
+  put("k", 0, {.timeline = 1});
+  EXPECT_GT(head.revision, seen + 1);
+}
+
+TEST_F(EtcdStoreTest, an_import_that_was_restored_jumps_although_it_is_cancelled) {
+  run(etcd::BeginImport{etcd::Import{7, 8}, 5});
+  replace_by_copy();
+  EXPECT_EQ(run(etcd::BeginImport(), {.import = 7}), etcd::Refusal::kNone);
+  put("k");
+  EXPECT_GT(head.revision, kJumped);
+}
+
+TEST_F(EtcdStoreTest, an_import_keeps_its_revisions_unless_a_recovery_has_met_it) {
+  run(etcd::BeginImport{etcd::Import{7, 8}, 5}, {.timeline = 1});
+  run(etcd::EndImport{5, 5}, {.timeline = 1, .import = 7});
+  EXPECT_EQ(std::pair(head.revision, head.must_jump(1)), std::pair(int64_t{5}, false));
+  run(etcd::BeginImport{etcd::Import{7, 8}, 5}, {.timeline = 1});
+  run(etcd::EndImport{5, 5}, {.timeline = 2, .import = 7});
+  EXPECT_GT(head.revision, kJumped);
+}
+
+}  // namespace
+}  // namespace flux::kv::testing
