@@ -17,6 +17,20 @@ LEASES = (1, 2, 3, -7, 2**62)
 STEMS = (b"a", b"b", b"a\0", b"a\0\1", b"a\xff", b"\xff", b"\0", b"/registry/pods/default/", b"long" * 100)
 
 
+def operations_of(txn):
+    for operation in txn["success"] + txn["failure"]:
+        yield from operations_of(operation["request_txn"]) if "request_txn" in operation else [operation]
+
+
+def without_crash(txn):
+    """etcd crashes if a put keeps something of a key that a deletion without an end has just taken."""
+    operations = list(operations_of(txn))
+    if any(each.get("request_delete_range", {}).get("range_end") == b"\0" for each in operations):
+        for each in operations:
+            each.get("request_put", {}).update(ignore_value=False, ignore_lease=False)
+    return txn
+
+
 class Requests:
     def __init__(self, seed):
         self.random = random.Random(seed)
@@ -86,7 +100,7 @@ class Requests:
     def next(self):
         lease = self.random.choice(LEASES)
         choices = (("range", 30, self.range), ("put", 30, lambda: self.put(True)), ("delete", 5, self.delete),
-                   ("txn", 30, self.txn),
+                   ("txn", 30, lambda: without_crash(self.txn())),
                    ("grant", 2, lambda: {"ID": lease, "TTL": self.random.choice((10**6, 10**10))}),
                    ("revoke", 0.5, lambda: {"ID": lease}), ("leases", 0.5, dict),
                    ("time_to_live", 1, lambda: {"ID": lease, "keys": self.chance(0.7)}))
