@@ -41,6 +41,11 @@ Status why_late(const TxnJob& job) {
           "(--request-timeout); nothing was written"};
 }
 
+bool flushes_all(const TxnJob& job) {
+  return std::ranges::any_of(job.program->request.commands,
+                             [](const api::Command& each) { return std::holds_alternative<api::DeleteAll>(each); });
+}
+
 }  // namespace
 
 MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options) {
@@ -180,6 +185,9 @@ void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
   batch.is_slow = attempt.is_slow;
   batch.is_patient = attempt.is_patient;
   batch.failures = attempt.failures;
+  // A node that has just started may lead before it knows the keyspaces, and would flush none.
+  if (host_.placement()->num() < machine.config_num() && std::ranges::any_of(batch.jobs, flushes_all))
+    return on_failure(batch, {ErrorCode::kUnavailable, "the node is catching up"});
   ask(batch);
 }
 

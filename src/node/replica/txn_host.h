@@ -40,6 +40,7 @@ struct Scripting {
 class Placement {
  public:
   virtual ~Placement() = default;
+  virtual ConfigNum num() const = 0;
   // kNoGroup: the keyspace is not known.
   virtual GroupId owner_of(std::string_view encoded_key) const = 0;
   struct Piece {
