@@ -229,6 +229,7 @@ void ReadPath::answer() {
     if (served_bytes_ >= api::kReadBytesMax) return replica_.wake();
     queue_.take_ready(state_machine_.applied().index, ready_reads_);
     if (ready_reads_.empty()) return;
+    if (replica_.facts.is_recovering && !replica_.is_control() && refuse_in_recovery(ready_reads_)) continue;
     if (ready_reads_.size() > 1 && !has_locks && serve_together(ready_reads_)) continue;
     auto next = ready_reads_.begin();
     if (next->queried_key()) prefetched = prefetched == 0 ? prefetch_queries() : prefetched - 1;
@@ -339,6 +340,17 @@ bool ReadPath::goes_another_way(WaitingRead& read, const kv::ReadOutcome& outcom
     return false;
   }
   return true;
+}
+
+// The router refuses new reads, but these have waited. Their answers would have the old timeline, and might lack writes
+// that it has acknowledged. The recovery itself counts keys.
+bool ReadPath::refuse_in_recovery(std::vector<WaitingRead>& reads) {
+  std::erase_if(reads, [this](WaitingRead& read) {
+    if (std::holds_alternative<api::CountRequest>(read.view(read_keys_).what)) return false;
+    read.slot.free();
+    return read.done({.status = {ErrorCode::kUnavailable, "a recovery has begun"}}), true;
+  });
+  return reads.empty();
 }
 
 // The lease may have run out since the core checked it, for example because the process was paused. Then a quorum is

@@ -85,6 +85,8 @@ class ReadPath {
   // Returns whether it has taken the read, because the outcome is no answer.
   bool goes_another_way(WaitingRead& read, const kv::ReadOutcome& outcome);
   // Returns whether it has taken the read, to confirm it again.
+  // Returns whether no read is left.
+  bool refuse_in_recovery(std::vector<WaitingRead>& reads);
   bool has_lost_lease(WaitingRead& read);
   // `reply` is the result of reply_for().
   void send_outcome(WaitingRead& read, kv::ReadOutcome& outcome, api::ReadReply reply);
