@@ -116,8 +116,19 @@ class EtcdRecorder final : public EtcdClient {
     if (note(all->header().revision(), known)) report("etcd: the revision has not jumped after a disaster");
   }
 
+  // After a switchover to few standbys, no keyspace can be made until an operator lowers the replication.
+  bool can_have_store() const {
+    const node::ClusterStatePtr known = cluster_.cluster_state(cluster_.members().front());
+    const ctrl::Config& config = *known->config;
+    if (known->version < kVersion3) return false;
+    const uint32_t replication = config.keyspace(api::kDefaultKeyspaceId)->replication;
+    return config.keyspace(kEtcdKeyspace) != nullptr || std::ranges::any_of(config.groups, [&](const auto& each) {
+             return each.second.voters.size() >= replication;
+           });
+  }
+
   void audit() override {
-    if (is_cancelled() || cluster_.node(cluster_.members().front()).admin(0).cluster_version() < kVersion3) return;
+    if (is_cancelled() || !can_have_store()) return;
     if (stage_.aftermath || has_jumped())
       return void(insist("an answer of the etcd store", [this] { return check_jump(), has_jumped(); }));
     std::optional<etcdpb::RangeResponse> all;
