@@ -68,6 +68,13 @@ bool OwnWrites::is_foreign(KeyspaceId keyspace, std::string_view key, Version ve
   return false;
 }
 
+std::optional<uint64_t> OwnWrites::last_deciding() const {
+  for (auto write = writes_.rbegin(); undecided_bytes_ > 0 && write != writes_.rend(); ++write) {
+    if (!write->second.undecided.empty()) return write->first;
+  }
+  return std::nullopt;
+}
+
 std::vector<std::string> OwnWrites::end_before(uint64_t slot) {
   std::vector<std::string> foreign;
   for (; !writes_.empty() && writes_.begin()->first < slot; writes_.erase(writes_.begin())) {

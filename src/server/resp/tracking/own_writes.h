@@ -9,6 +9,7 @@
 
 #include <deque>
 #include <map>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -29,6 +30,8 @@ class OwnWrites {
 
   // Whether the change is known to be foreign. If a write of the key is still under way, end_before() decides.
   bool is_foreign(KeyspaceId keyspace, std::string_view key, Version version);
+  // The last write whose end decides about a change.
+  std::optional<uint64_t> last_deciding() const;
   // Call it when the requests before `slot` have ended. Returns the keys of changes that have turned out to be foreign.
   std::vector<std::string> end_before(uint64_t slot);
 

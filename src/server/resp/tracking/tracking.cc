@@ -167,13 +167,14 @@ void Tracking::send_due(uint64_t first_open_slot) {
     waiting_bytes_ -= bytes_of(message);
     connection_.send_invalidation(std::move(message));
   }
+  if (deciding_write_ && *deciding_write_ < first_open_slot) return deciding_write_.reset(), follow_waiting();
   if (!messages_follow_ || !connection_.has_replied(*messages_follow_)) return;
   messages_follow_.reset();
   connection_.release_messages();
 }
 
 void Tracking::await_invalidations() {
-  messages_follow_.reset();
+  deciding_write_.reset(), messages_follow_.reset();
   for (const auto& [id, membership] : memberships_)
     catching_up_ += membership.keyspace->catch_up(membership.id) ? 1U : 0U;
   ++catching_up_;
@@ -182,6 +183,11 @@ void Tracking::await_invalidations() {
 
 void Tracking::on_caught_up() {
   if (--catching_up_ != 0) return;
+  deciding_write_ = own_writes_.last_deciding();
+  if (!deciding_write_) follow_waiting();
+}
+
+void Tracking::follow_waiting() {
   if (waiting_.empty()) return connection_.release_messages();
   messages_follow_ = waiting_.rbegin()->first;
 }

@@ -134,6 +134,8 @@ class Tracking final : private KeyTracker {
   void note_write(uint64_t slot, api::KeyspaceRef keyspace, std::string_view key);
   bool has_prefix_of(std::string_view key) const;
   // Sends the message behind the reply with this number.
+  // Releases the messages behind the invalidations that wait now.
+  void follow_waiting();
   void add(uint64_t slot, Invalidation message);
 
   TrackingConnection& connection_;
@@ -148,6 +150,7 @@ class Tracking final : private KeyTracker {
   std::multimap<uint64_t, Invalidation> waiting_;  // by the reply that they follow
   size_t waiting_bytes_ = 0;
   size_t catching_up_ = 0;                   // calls of TrackedKeyspace::catch_up() without an answer
+  std::optional<uint64_t> deciding_write_;   // before its end, not all their invalidations are known
   std::optional<uint64_t> messages_follow_;  // the reply behind which their invalidations wait
   Lifetime lifetime_;
 };
