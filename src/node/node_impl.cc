@@ -74,6 +74,8 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   FLUX_RETURN_IF_ERROR(check_all_are_listed(*wal_, replicas, options_.data_dir));
   FLUX_RETURN_IF_ERROR(migrate(replicas));
   if (identity_.version_0_logs.empty()) FLUX_RETURN_IF_ERROR(options_.exposure);
+  // A snapshot may have filled the disk just before a crash, and the next step needs space.
+  for (const auto& [group, record] : replicas.all()) FLUX_RETURN_IF_ERROR(snapshots_->remove_incomplete(group));
   FLUX_RETURN_IF_ERROR(count_boot(world_.fs, options_, identity_, world_.entropy));
   const bool has_data = !replicas.all().empty();
   pin_ = std::make_unique<VersionPin>(world_.fs, options_, identity_, has_data);

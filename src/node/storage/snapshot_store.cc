@@ -54,16 +54,25 @@ std::string SnapshotStore::group_dir(GroupId group) const { return fmt::format("
 
 std::string SnapshotStore::path_of(GroupId group, EntryId last) const { return group_dir(group) + "/" + name_of(last); }
 
-Result<uint64_t> SnapshotStore::restore(GroupId group, engine::Engine& engine) {
+Status SnapshotStore::remove_incomplete(GroupId group) {
   const std::string dir = group_dir(group);
-  FLUX_RETURN_IF_ERROR(fs_.create_dirs(dir));
-  FLUX_RETURN_IF_ERROR(fs_.sync_dir(dir_));
-  FLUX_TRY(std::vector<std::string> names, fs_.list(dir));
+  FLUX_TRY(const bool exists, fs_.exists(dir));
+  if (!exists) return {};
+  FLUX_TRY(const std::vector<std::string> names, fs_.list(dir));
   for (const std::string& name : names) {
     if (!name.ends_with(".tmp") && !name.ends_with(".incoming")) continue;
     FLUX_PROBE("a crash left a snapshot half done");
     FLUX_RETURN_IF_ERROR(fs_.remove(dir + "/" + name));
   }
+  return {};
+}
+
+Result<uint64_t> SnapshotStore::restore(GroupId group, engine::Engine& engine) {
+  const std::string dir = group_dir(group);
+  FLUX_RETURN_IF_ERROR(remove_incomplete(group));
+  FLUX_RETURN_IF_ERROR(fs_.create_dirs(dir));
+  FLUX_RETURN_IF_ERROR(fs_.sync_dir(dir_));
+  FLUX_TRY(std::vector<std::string> names, fs_.list(dir));
   // The last process may have ended because this sync failed. Then files that are visible may not be durable, but the
   // log would be cut as if they were.
   FLUX_RETURN_IF_ERROR(fs_.sync_dir(dir));

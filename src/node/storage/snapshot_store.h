@@ -57,8 +57,10 @@ class SnapshotStore {
   SnapshotStore(env::Fs& fs, std::string dir) : fs_(fs), dir_(std::move(dir)) {}
 
   // Loads the newest undamaged snapshot into the engine, unless the engine has newer data. Returns its size; 0 if none
-  // was loaded. Removes files that a crash has left incomplete.
+  // was loaded. It begins with remove_incomplete().
   Result<uint64_t> restore(GroupId group, engine::Engine& engine);
+  // Removes the files that a crash has left incomplete.
+  Status remove_incomplete(GroupId group);
   // Writes a snapshot, syncs it, and removes old ones. Slow.
   Result<SavedSnapshot> save(GroupId group, const engine::Snapshot& snapshot, const raft::SnapshotMeta& meta);
   // Returns the newest complete snapshot that is not damaged. On kIo an older one is not tried, because it would not
