@@ -5,6 +5,7 @@
 
 #include <set>
 
+#include "layered_store.h"
 #include "raft/message_codec.h"
 #include "server/resp/scripts/script_engine.h"
 
@@ -109,7 +110,11 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
                                if (host.fatal.ok()) host.fatal = why;
                              },
                          .scripting = {.make_engine = [] { return server::resp::make_script_engine(nullptr); },
-                                       .thread = host.scripts.get()}},
+                                       .thread = host.scripts.get()},
+                         .open_store =
+                             [&host](const std::string& dir, const engine::RocksOptions& options) {
+                               return open_layered_store(*host.loop, *host.fs, dir, options, Micros(2000));
+                             }},
                         options_of(i), ticket);
   if (!started.ok()) return started.status();
   host.node = std::move(started).value();

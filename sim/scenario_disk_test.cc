@@ -382,6 +382,32 @@ TEST(Scenario, a_late_follower_needs_one_snapshot) {
   EXPECT_LE(nodes.replica(leader).core().counters().snapshots_requested, 2u);
 }
 
+TEST(Scenario, a_snapshot_is_installed_and_kept_although_its_flush_lacks_space) {
+  Nodes nodes(76, 3, [](size_t, node::NodeOptions& options) {
+    options.engine = node::EngineKind::kRocksDb;
+    options.snapshot_log_bytes = 20'000;
+  });
+  const size_t leader = nodes.wait_leader();
+  const size_t late = (leader + 1) % 3;
+  nodes.crash(late);
+  nodes.pass(Millis(3'000));
+  for (int i = 0; i < 100; ++i, nodes.pass(Millis(10))) {
+    ASSERT_TRUE(nodes.put(leader, "k" + std::to_string(i), std::string(900, 'v')).ok());
+  }
+  ASSERT_TRUE(nodes.start(late).ok());
+  ASSERT_TRUE(nodes.until([&] { return nodes.replica(late).install().has_value(); }));
+  nodes.fs(late).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "/rocksdb");
+  nodes.settle();
+  ASSERT_TRUE(nodes.replica(late).running()) << nodes.fatal(late).to_string();
+  std::string applied;
+  ASSERT_FALSE(nodes.replica(late).engine().get_durable(engine::Family::kMeta, kv::kAppliedKey, applied).value());
+  nodes.pass(Millis(100));
+  nodes.isolate(late);
+  nodes.crash(late);
+  ASSERT_TRUE(nodes.start(late).ok());
+  EXPECT_EQ(nodes.replica(late).engine().count(), 100u);
+}
+
 // With --fsync everysec the log is synced about once a second while there are writes. A power cut costs no more than
 // the last second.
 TEST(Scenario, everysec_syncs_once_a_second_and_loses_no_more) {

@@ -194,7 +194,14 @@ void SnapshotTransfers::install(Replica& replica) {
         loading->adopted = saved.status();
         if (saved.ok()) loading->loaded = parts_.shared.snapshots.load(saved->path, engine);
         if (!saved.ok() || !loading->loaded.ok()) return;
-        if (Status flushed = engine.flush(); !flushed.ok()) loading->loaded = std::move(flushed);
+        // The flush covers all groups, so it may lack space although the snapshot fits. It only spares a restart from
+        // loading the file again.
+        Status flushed = engine.flush();
+        if (flushed.code() == ErrorCode::kNoSpace) {
+          log::error("group {}: cannot flush: {}", id, flushed.to_string());
+        } else if (!flushed.ok()) {
+          loading->loaded = std::move(flushed);
+        }
       },
       [] {}, lifetime_.guard([this, loading, id = replica.id()] {
         snapshots_.end_installing(id);
