@@ -152,15 +152,21 @@ void Controller::submit_and_see(const ctrl::Command& command, Submitted done) {
 }
 
 void Controller::catch_up(api::AdminDone done) {
-  auto shared = std::make_shared<api::AdminDone>(std::move(done));
   // The replica answers reads before it reports its new state, so `done` waits for the next turn.
-  replica_.read({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable},
-                [this, alive = lifetime_.watch(), &loop = loop_, shared](const api::ReadReply& reply) {
-                  loop.post([this, alive, shared, status = reply.status] {
-                    if (*alive) publish();
-                    (*shared)(status);
-                  });
-                });
+  auto answered = [this, alive = lifetime_.watch(), &loop = loop_,
+                   done = std::move(done)](const api::ReadReply& reply) mutable {
+    loop.post([this, alive, done = std::move(done), status = reply.status]() mutable {
+      if (*alive) publish();
+      const bool is_stuck = status.code() == ErrorCode::kNotLeader;
+      done(is_stuck
+               ? Status(ErrorCode::kUnavailable, "this node cannot follow the controller; its disk may be full or slow")
+               : status);
+    });
+  };
+  WaitingRead read({.what = api::GetRequest{}, .consistency = api::Consistency::kLinearizable}, std::move(answered),
+                   loop_.now() + options_.request_timeout.get());
+  read.may_reroute = false;  // the answer of another replica says nothing about this one
+  replica_.reads().submit(std::move(read));
 }
 
 void Controller::answer_seen() {
