@@ -301,5 +301,17 @@ TEST(ScenarioClient, nobody_there_is_a_definite_error_and_not_for_ever) {
   EXPECT_EQ(program.get("k").value, "v");
 }
 
+TEST(ScenarioClient, flushall_leaves_the_later_writes_of_a_client_without_lanes) {
+  Nodes nodes(1, 1);
+  Program program(nodes, {0});
+  program.wait_map();
+  program.begin(api::Put{.key = "earlier", .value = "v"});
+  const auto flushed = program.begin(api::DeleteAll{});
+  ASSERT_TRUE(program.write(api::Put{.key = "later", .value = "v"}).status.ok());
+  ASSERT_TRUE(nodes.until([&] { return flushed->has_value(); }));
+  EXPECT_EQ(program.get("earlier").value, std::nullopt);
+  EXPECT_EQ(program.get("later").value, "v");
+}
+
 }  // namespace
 }  // namespace flux::sim

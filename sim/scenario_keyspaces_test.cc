@@ -258,6 +258,99 @@ TEST_F(ScenarioKeyspaces, one_is_emptied_or_all) {
   for (const api::KeyspaceRef keyspace : all) EXPECT_EQ(count(keyspace), 0u);
 }
 
+// One node leads all data groups, and does not hear of a keyspace that gets a key in a group without that node.
+class ScenarioUnknownKeyspace : public ScenarioKeyspaces {
+ protected:
+  void start_with_groups(uint32_t groups) {
+    start(with(groups, 3, 4));
+    wait_quiet(*nodes);
+    informed = nodes->wait_leader(kControlGroup);
+    stale = (informed + 1) % 3;
+    for (uint32_t id = 1; id <= groups; ++id) nodes->make_leader(stale, GroupId(id));
+    nodes->network().set_tap([this](Passing& passing) {
+      const bool is_lost = is_cut_off && is(passing, node::PeerMessage::kRaft) &&
+                           passing.to == nodes->address(stale).to_string() &&
+                           Decoder(passing.body).id<GroupId>() == kControlGroup;
+      return is_lost ? Fate::kDrop : Fate::kPass;
+    });
+    const std::vector<NodeId> others = {nodes->id(informed), nodes->id((stale + 1) % 3)};
+    const GroupId added(groups + 1);
+    ASSERT_TRUE(nodes->change(informed, api::AddGroup{.voters = others, .replicas = 0}).status.ok());
+    nodes->until(
+        [&] { return nodes->cluster_state(informed)->config->group(added)->state == ctrl::GroupState::kServing; });
+    wait_quiet(*nodes);
+    is_cut_off = true;
+    ASSERT_TRUE(nodes->change(informed, api::CreateKeyspace{.name = "new", .replication = 2, .shards = 6}).status.ok());
+    unknown = *find(informed, "new");
+    std::string key = "k";
+    while (key.size() < 100 && nodes->cluster_state(informed)->routes->group_of(unknown, key) != added) key += 'k';
+    ASSERT_TRUE(write(informed, unknown, api::Put{.key = key, .value = "v"}).status.ok());
+    ASSERT_FALSE(find(stale, "new"));
+  }
+
+  void expect_whole_flush(size_t through, api::CrossGroup level) {
+    const api::Command flush = api::DeleteAll{}, later = api::Put{.key = "later", .value = "v"};
+    const auto send = [&](const api::Command& command) {
+      return nodes->begin_request(through, {.commands = {&command, 1}, .lane = 1, .cross_group = level});
+    };
+    const auto refused = send(flush);
+    ASSERT_TRUE(nodes->until([&] { return refused->has_value(); }));
+    EXPECT_EQ((*refused)->status.message(), node::keyspaces_not_known().message());
+
+    const auto flushed = send(flush), written = send(later);
+    nodes->pass(Millis(300));
+    EXPECT_TRUE(nodes->put(informed, "of another client", "v").ok());
+    EXPECT_FALSE(flushed->has_value());
+    is_cut_off = false;
+    ASSERT_TRUE(nodes->until([&] { return flushed->has_value() && written->has_value(); }));
+    EXPECT_TRUE((*flushed)->status.ok()) << (*flushed)->status.to_string();
+    EXPECT_EQ(count(unknown), 0u);
+    EXPECT_EQ(nodes->get(informed, "later").value, "v");
+  }
+
+  size_t informed = 0;
+  size_t stale = 0;
+  bool is_cut_off = false;
+  api::KeyspaceRef unknown;
+};
+
+TEST_F(ScenarioUnknownKeyspace, is_flushed_by_a_node_that_knows_one_group) {
+  ASSERT_NO_FATAL_FAILURE(start_with_groups(1));
+  expect_whole_flush(stale, api::CrossGroup::kAtomic);
+}
+
+TEST_F(ScenarioUnknownKeyspace, is_flushed_by_a_node_that_splits) {
+  ASSERT_NO_FATAL_FAILURE(start_with_groups(2));
+  expect_whole_flush(stale, api::CrossGroup::kSplit);
+}
+
+TEST_F(ScenarioUnknownKeyspace, is_flushed_by_a_coordinator_that_lags) {
+  ASSERT_NO_FATAL_FAILURE(start_with_groups(2));
+  expect_whole_flush(informed, api::CrossGroup::kAtomic);
+}
+
+TEST_F(ScenarioKeyspaces, a_node_whose_disk_stalls_knows_that_it_lags_and_flushes_all) {
+  start(with(1, 3, 4));
+  wait_quiet(*nodes);
+  const size_t leader = nodes->wait_leader(kControlGroup), stalled = (leader + 1) % 3;
+  nodes->make_leader(leader);
+  nodes->slow_log(stalled, 1'000'000);
+  ASSERT_TRUE(nodes->change(leader, api::CreateKeyspace{.name = "new"}).status.ok());
+  const api::KeyspaceRef added = *find(leader, "new");
+  ASSERT_TRUE(write(leader, added, api::Put{.key = "k", .value = "v"}).status.ok());
+  std::optional<Status> caught_up;
+  nodes->in_turn(stalled,
+                 [&] { nodes->node(stalled).admin(0).catch_up([&](const Status& status) { caught_up = status; }); });
+  ASSERT_TRUE(nodes->until([&] { return caught_up.has_value(); }));
+  EXPECT_FALSE(caught_up->ok());
+  const Status flushed = write(stalled, {}, api::DeleteAll{}).status;
+  EXPECT_TRUE(flushed.ok()) << flushed.to_string();
+  ASSERT_FALSE(find(stalled, "new"));
+  const Page left = read(leader, {.what = api::CountRequest{}, .keyspace = added});
+  EXPECT_TRUE(left.status.ok());
+  EXPECT_EQ(left.count, 0u);
+}
+
 // A range keyspace has no slots: the middle of its size, or of its load, is a key.
 TEST_F(ScenarioKeyspaces, a_large_shard_of_keys_in_order_is_split_in_its_middle) {
   start(with_limits({.split_bytes = 40'000}));

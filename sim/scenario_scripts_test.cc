@@ -139,7 +139,8 @@ TEST_F(Scripts, do_not_list_expired_keys) {
 
 TEST_F(Scripts, a_write_behind_a_slow_one_latches_its_other_keys) {
   const api::Command copy = api::Copy{.source = "k", .destination = "other", .replace = true};
-  for (const api::Command& waiting : {copy, api::Command(api::DeleteAll{})}) {
+  const api::KeyRange all = api::keyspace_range({});
+  for (const api::Command& waiting : {copy, api::Command(api::DeleteRange{.start = all.start, .end = all.end})}) {
     const auto slow = begin_slow("redis.call('incrby', 'k', 0)", "k");
     nodes.begin_write(leader, {waiting});
     nodes.begin_write(leader, {api::Put{.key = "other", .value = "last"}});

@@ -727,7 +727,8 @@ TEST(ScenarioShards, everything_is_erased_by_a_map_from_yesterday) {
   const uint64_t plan = begin_move(nodes, key_in.begin()->first, kTwo);
   nodes.until([&] { return nodes.plan_state(one, plan) == ctrl::PlanState::kDone; });
   ASSERT_EQ(nodes.cluster_state(stale)->routes->groups(), std::vector{kOne}) << "it has not heard";
-  const auto erased = nodes.begin_write(stale, {api::DeleteAll{}});
+  const api::KeyRange all = api::keyspace_range({});
+  const auto erased = nodes.begin_write(stale, {api::DeleteRange{.start = all.start, .end = all.end}});
   nodes.pass(Millis(500));
   cut_off = false;
   nodes.until([&] { return erased->has_value(); });

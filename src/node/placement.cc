@@ -10,8 +10,6 @@ class MapPlacement final : public Placement {
  public:
   explicit MapPlacement(const ClusterState& state) : config_(state.config), routes_(state.routes) {}
 
-  ConfigNum num() const override { return config_->num; }
-
   GroupId owner_of(std::string_view encoded_key) const override {
     const client::RoutingMap::Run* const run = routes_->run_at(encoded_key);
     return run != nullptr ? run->group : kNoGroup;

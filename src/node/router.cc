@@ -244,11 +244,12 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
   Replica* const replica = single != kNoGroup ? local_replica(single) : nullptr;
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;
-  const bool goes = request.lane == 0 || lanes_.begin(request.lane, epoch_of(single), order);
+  const bool must_catch_up = single == kNoGroup && flushes_all(request.commands);
+  const bool goes = request.lane == 0 || lanes_.begin(request.lane, must_catch_up ? 0 : epoch_of(single), order);
   if (request.lane != 0) lanes_.end_with(request.lane, done);
   if (is_ordered) lanes_.note_ordered(request.lane, single);
   if (ordering == Ordering::kFollowsAndPrecedes) lanes_.make_barrier(request.lane, done);
-  const bool is_split = goes && single == kNoGroup && !routes().empty();
+  const bool is_split = goes && single == kNoGroup && !routes().empty() && !must_catch_up;
   if (request.lane != 0 && !is_split) lanes_.watch_keys(order, request.keyspace, request.commands, done);
   if (goes && replica != nullptr) return replica->write(request, std::move(done), order);
   WaitingWrite write{.request = {},
@@ -259,6 +260,7 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
     return answer_later(worker_.loop(), std::move(write.waiter.done), {.status = std::move(status)});
   }
   if (!goes) return lanes_.hold(std::move(write), false);
+  if (must_catch_up) return route_by_newest_map(std::move(write));
   if (single == kNoGroup) return reroute(std::move(write));  // no configuration is known yet
   send(single, std::move(write));
 }
@@ -275,6 +277,7 @@ uint64_t Router::epoch_of(const WaitingWrite& write) {
   if (write.waiter.way == WriteWaiter::Way::kCoordinated) return coordinated_epoch();
   const bool is_routed = !write.waiter.bound && api::decode_one_request(write.request, decoded_).ok();
   const GroupId group = is_routed ? client::single_group(routes(), decoded_.view()) : kNoGroup;
+  if (is_routed && flushes_all(decoded_.commands)) return 0;
   if (is_routed && group == kNoGroup && must_coordinate(decoded_.view(), level_of(write.waiter))) return 0;
   return is_routed && decoded_.is_run ? epoch_of_run(group) : epoch_of(group);
 }
@@ -290,7 +293,7 @@ void Router::note_way(GroupId group, bool is_local) {
   if (is_local ? detours_.erase(group) != 0 : detours_.insert(group).second) workers_.begin_epoch();
 }
 
-void Router::route(WaitingWrite write) {
+void Router::route(WaitingWrite write, Map map) {
   if (write.waiter.bound) {
     const GroupId group = *write.waiter.bound;
     const ctrl::Group* known = worker_.cluster_state()->config->group(group);
@@ -310,7 +313,18 @@ void Router::route(WaitingWrite write) {
   // A recovery has begun while the write waited. Nothing is coordinated now, and the write must not be split instead.
   if (worker_.is_closed() && !worker_.cluster_state()->upkeep->restore) return reroute(std::move(write));
   if (must_coordinate(request, level_of(write.waiter))) return coordinate(std::move(write));
+  if (map != Map::kNewest && flushes_all(request.commands)) return route_by_newest_map(std::move(write));
   scatter(request, std::move(write.waiter));
+}
+
+void Router::route_by_newest_map(WaitingWrite write) {
+  worker_.catch_up(lifetime_.guard([this, write = std::move(write)](const Status& status) mutable {
+    if (write.waiter.deadline <= loop().now()) return write.waiter.done({.status = keyspaces_not_known()});
+    if (status.ok()) return route(std::move(write), Map::kNewest);
+    if (api::is_no_replicas(status)) return write.waiter.done({.status = status});
+    // With a full disk this node cannot catch up, but a leader can, and the flush may be the way out.
+    may_coordinate(write) ? coordinate(std::move(write)) : reroute(std::move(write));
+  }));
 }
 
 void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {

@@ -75,7 +75,10 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   MonoTime new_deadline(MonoTime wanted) const;
 
   // --- Writes
-  void route(WaitingWrite write);
+  // kNewest: the node has caught up with the controller since the write came. See flushes_all().
+  enum class Map : uint8_t { kAnyAge, kNewest };
+  void route(WaitingWrite write, Map map = Map::kAnyAge);
+  void route_by_newest_map(WaitingWrite write);
   // Completes a request before it is routed. `memory` gets its commands.
   api::WriteRequest complete(api::WriteRequest request, std::vector<api::Command>& memory);
   void scatter(const api::WriteRequest& request, WriteWaiter whole);

@@ -86,6 +86,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void wake(Replica& replica) override { replicas_.wake(replica); }
   void forward_write(const WriteForward& write, PeerReply reply) override;
   const ClusterStatePtr& cluster_state() const override { return cluster_state_; }
+  void catch_up(api::AdminDone done) override { shared_.catch_up(loop_, std::move(done)); }
   const NodeOptions& options() const { return shared_.options; }
   const raft::Distances& distances() const override { return distances_; }
   bool is_recovering() const override {
@@ -129,7 +130,6 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   void submit(const ctrl::Command& command, Submitted done) override {
     shared_.submit(loop_, command, std::move(done));
   }
-  void catch_up(api::AdminDone done) override { shared_.catch_up(loop_, std::move(done)); }
   void report_load(LoadReport report) override { shared_.report_load(std::move(report)); }
   void ask_to_lead(GroupId group, NodeId leader, api::AdminDone done) override {
     call_transfer(leader, {.group = group, .target = shared_.identity.node}, std::move(done));

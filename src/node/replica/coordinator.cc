@@ -12,6 +12,7 @@
 namespace flux::node {
 namespace {
 
+using CatchUp = TxnJob::CatchUp;
 using Phase = TxnBatch::Phase;
 
 constexpr size_t kBatchJobsMax = 1'024;
@@ -35,15 +36,11 @@ bool is_passing(const Status& why) {
 }
 
 Status why_late(const TxnJob& job) {
+  if (job.catch_up != CatchUp::kDone) return keyspaces_not_known();
   if (!job.has_run_late) return locked_for_too_long();
   return {ErrorCode::kTimeout,
           "the transaction did not get all its keys and elements from the groups, or its writes to them, in time "
           "(--request-timeout); nothing was written"};
-}
-
-bool flushes_all(const TxnJob& job) {
-  return std::ranges::any_of(job.program->request.commands,
-                             [](const api::Command& each) { return std::holds_alternative<api::DeleteAll>(each); });
 }
 
 }  // namespace
@@ -91,9 +88,27 @@ void Coordinator::add(WaitingWrite write, std::string request) {
   job.write.waiter.allow_time_for(job.program->bytes.size(), host_.replica_options().request_timeout);
   if (job.lane() != 0) ++lanes_[job.lane()];
   if (!status.ok()) return fail(job, status);
+  if (flushes_all(job.program->request.commands)) job.catch_up = CatchUp::kWanted;
   queue_.push_back(std::move(job));
-  start_soon();
+  queue_.back().catch_up == CatchUp::kWanted ? catch_up() : start_soon();
   if (!std::exchange(is_ticking_, true)) timer_.start(kCoordinatorTick, [this] { tick(); });
+}
+
+void Coordinator::catch_up() {
+  if (is_catching_up_) return;
+  for (TxnJob& job : queue_) {
+    if (job.catch_up == CatchUp::kWanted) job.catch_up = CatchUp::kBegun, is_catching_up_ = true;
+  }
+  if (!is_catching_up_) return;
+  host_.catch_up(lifetime_.guard([this](const Status& status) {
+    is_catching_up_ = false;
+    for (TxnJob& job : queue_) {
+      if (job.catch_up == CatchUp::kBegun) job.catch_up = status.ok() ? CatchUp::kDone : CatchUp::kWanted;
+    }
+    if (!status.ok()) return;  // the next tick tries again
+    catch_up();
+    start_soon();
+  }));
 }
 
 WaitingWrite Coordinator::release(TxnJob& job) {
@@ -150,7 +165,9 @@ void Coordinator::start_next() {
   std::set<std::pair<uint64_t, uint64_t>> in_sessions;
   for (size_t bytes = 0; !queue_.empty() && jobs.size() < kBatchJobsMax; queue_.pop_front()) {
     TxnJob& job = queue_.front();
-    const bool is_behind = job.lane() != 0 && busy_lanes.contains(job.lane());
+    const bool awaits_controller = job.catch_up != CatchUp::kDone;
+    if (awaits_controller) busy_lanes.insert(job.lane());
+    const bool is_behind = awaits_controller || (job.lane() != 0 && busy_lanes.contains(job.lane()));
     if (!is_behind) bytes += job.program->bytes.size();
     if (!is_behind && !jobs.empty() && (job.is_alone || jobs.front().is_alone || bytes > portion(kBatchBytesTarget)))
       break;
@@ -185,9 +202,6 @@ void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
   batch.is_slow = attempt.is_slow;
   batch.is_patient = attempt.is_patient;
   batch.failures = attempt.failures;
-  // A node that has just started may lead before it knows the keyspaces, and would flush none.
-  if (host_.placement()->num() < machine.config_num() && std::ranges::any_of(batch.jobs, flushes_all))
-    return on_failure(batch, {ErrorCode::kUnavailable, "the node is catching up"});
   ask(batch);
 }
 
@@ -524,6 +538,7 @@ void Coordinator::tick() {
   for (const uint64_t number : numbers) {
     if (TxnBatch* const batch = find(number)) look_at(*batch, now);
   }
+  catch_up();
   start_soon();
   is_ticking_ = count_ > 0;
   if (is_ticking_) timer_.start(kCoordinatorTick, [this] { tick(); });

@@ -71,6 +71,8 @@ class Coordinator {
     bool is_patient = false;
     uint32_t failures = 0;
   };
+  // Asks the controller once for all jobs that want it.
+  void catch_up();
   TxnBatch* find(uint64_t number);
   void start_soon();
   void start_next();
@@ -120,6 +122,7 @@ class Coordinator {
   env::ScopedTimer timer_{host_.loop()};
   bool is_ticking_ = false;
   bool is_starting_ = false;
+  bool is_catching_up_ = false;
   Lifetime lifetime_;
 };
 

@@ -25,6 +25,20 @@ bool is_inner_step(std::string_view request) {
   return !step.ok() || !std::holds_alternative<kv::Run>(*step);
 }
 
+bool flushes_all(std::span<const api::Command> commands) {
+  return std::ranges::any_of(commands, [](const api::Command& command) {
+    const auto* const range = std::get_if<api::DeleteRange>(&command);
+    return range != nullptr ? range->start.empty() && range->end.empty()
+                            : std::holds_alternative<api::DeleteAll>(command);
+  });
+}
+
+Status keyspaces_not_known() {
+  return {ErrorCode::kTimeout,
+          "FLUSHALL needs the list of keyspaces, and the controller did not answer in time; nothing was written. "
+          "FLUSHDB works without it. See 'fluxctl status'"};
+}
+
 api::WriteReply write_reply_of(const Result<std::string_view>& answer) {
   api::WriteReply reply;
   if (!answer.ok()) {

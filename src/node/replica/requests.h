@@ -95,6 +95,12 @@ struct WriteWaiter {
 // keys stay locked meanwhile.
 bool is_inner_step(std::string_view request);
 
+// Whether one of the commands erases all keyspaces. No group can notice that a keyspace was left out, so the node that
+// lists them must first catch up with the controller.
+bool flushes_all(std::span<const api::Command> commands);
+// The error if it cannot.
+Status keyspaces_not_known();
+
 // The reply in the answer of another node. If the call has failed, the reply has that error.
 api::WriteReply write_reply_of(const Result<std::string_view>& answer);
 

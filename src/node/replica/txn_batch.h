@@ -37,6 +37,8 @@ struct TxnJob {
   bool is_alone = false;      // it needs a batch of its own
   bool has_run_late = false;  // its time ended while it collected keys and parts
   uint8_t slow_runs = 0;      // that had to stop
+  // It stays in the queue until the node has caught up. See flushes_all().
+  enum class CatchUp : uint8_t { kDone, kWanted, kBegun } catch_up = CatchUp::kDone;
 
   uint64_t lane() const { return write.waiter.order.lane; }
 };

@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "api/admin_service.h"
 #include "api/script_engine.h"
 #include "kv/state_machine.h"
 #include "node/replica/admission.h"
@@ -40,7 +41,6 @@ struct Scripting {
 class Placement {
  public:
   virtual ~Placement() = default;
-  virtual ConfigNum num() const = 0;
   // kNoGroup: the keyspace is not known.
   virtual GroupId owner_of(std::string_view encoded_key) const = 0;
   struct Piece {
@@ -70,6 +70,8 @@ class TxnHost {
   // The engine of this loop. REQUIRES: scripting() can make one.
   virtual api::ScriptEngine& script_engine() = 0;
   virtual std::shared_ptr<const Placement> placement() const = 0;
+  // Calls `done` in a later turn, once placement() has all that the controller committed before this call.
+  virtual void catch_up(api::AdminDone done) = 0;
   // Sends an encoded kv::Step to the leader of a group. `done` runs in a later turn. If its status is OK, the reply has
   // one result.
   virtual void send_step(GroupId group, std::string request, api::WriteDone done) = 0;

@@ -287,6 +287,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     uint64_t lanes = 0;     // keeps the lanes of this connection apart from all others
     uint64_t recovery = 0;  // of this node, at `since`
     std::unique_ptr<RelayHost> relay_host = {};
+    std::weak_ptr<void> flush = {};  // see follow_flush()
   };
 
   Logins& logins_of(net::PeerConnection& connection) const {
@@ -359,6 +360,17 @@ class DoorImpl final : public Door, public net::PeerReceiver {
             .rules = access_ != nullptr ? access_->table()->public_rules(*account) : account->text};
   }
 
+  // FLUSHALL waits for the controller, and would erase the later writes of a client that names no lanes. So they share
+  // one, for as long as any of them keeps the result.
+  static std::shared_ptr<void> follow_flush(Logins& logins, api::WriteRequest& request) {
+    if (request.lane != 0) return nullptr;
+    std::shared_ptr<void> flush = logins.flush.lock();
+    if (flush == nullptr && std::ranges::any_of(request.commands, api::is_one_of<api::DeleteAll>))
+      logins.flush = flush = std::make_shared<bool>();
+    if (flush != nullptr) request.lane = logins.lanes;
+    return flush;
+  }
+
   void write(PerLoop& here, Call call, std::string_view body, Login* login, std::string_view keyspace, uint64_t lane,
              ReplicationMode durability) {
     Status status = api::decode_one_request(body, here.request);
@@ -396,14 +408,15 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (const std::optional<TraceContext> trace = call.timer.context()) here.request.trace = trace;
     api::WriteRequest request = here.request.view();
     request.lane = lane;
+    std::shared_ptr<void> flush = follow_flush(logins_of(*call.connection.lock()), request);
     request.durability = durability;
     request.cross_group = call.cross_group != api::CrossGroup::kDefault ? call.cross_group : here.kv->cross_group();
     const bool is_named = !keyspace.empty() && here.services.admin != nullptr &&
                           here.services.admin->keyspace(keyspace) == request.keyspace;
     access::AuditLine line = audit_write(login->principal, request, is_named ? keyspace : "");
     ++here.writes_begun;
-    here.kv->write(request, [this, &here, branches = request.branches, call = std::move(call),
-                             line = std::move(line)](const api::WriteReply& reply) mutable {
+    here.kv->write(request, [this, &here, branches = request.branches, call = std::move(call), line = std::move(line),
+                             flush = std::move(flush)](const api::WriteReply& reply) mutable {
       ++here.writes_ended;
       if (line) end_write(line, branches, reply);
       answer_write(here, call, reply);
