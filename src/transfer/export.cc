@@ -42,9 +42,8 @@ void remove_abandoned_scratch(env::Fs& fs, const std::string& parent) {
 }
 
 // The databases of the keyspaces that are exported.
-Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Target& target, const DatabaseMap& databases,
-                                                        Micros patience) {
-  FLUX_TRY(const ctrl::State state, target.state(patience));
+Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const ctrl::State& state, const DatabaseMap& databases,
+                                                        absl::FunctionRef<Result<bool>(api::KeyspaceRef)> has_keys) {
   for (const auto& [database, name] : databases.chosen()) {
     FLUX_RETURN_IF_ERROR(api::check_not_reserved(name));
     if (state.config().keyspace(name) == nullptr)
@@ -60,14 +59,37 @@ Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Target& ta
     }
     if (database) chosen[id] = *database;
     if (database || !databases.chosen().empty() || backup::is_of_streams(keyspace)) continue;
-    FLUX_TRY(const uint64_t keys, target.count(keyspace.ref()));
-    if (keys == 0) continue;
+    FLUX_TRY(const bool is_used, has_keys(keyspace.ref()));
+    if (!is_used) continue;
     return invalid_argument(
         fmt::format("keyspace {0} has keys, and Redis has numbers for its databases; name all that the "
                     "file shall have, such as --db 0 --db 1={0}",
                     keyspace.name));
   }
   return chosen;
+}
+
+// Spares the user a backup that would end in a refusal.
+Status check_keyspaces(const backup::Target& target, const DatabaseMap& databases, Micros patience) {
+  FLUX_TRY(const ctrl::State state, target.state(patience));
+  const auto has_keys = [&](api::KeyspaceRef keyspace) -> Result<bool> {
+    FLUX_TRY(const uint64_t keys, target.count(keyspace));
+    return keys > 0;
+  };
+  return choose_keyspaces(state, databases, has_keys).status();
+}
+
+Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Replay& replay, const DatabaseMap& databases) {
+  const std::vector<backup::Slice> slices = replay.slices();
+  return choose_keyspaces(replay.state(), databases, [&](api::KeyspaceRef keyspace) -> Result<bool> {
+    for (const backup::Slice& slice : slices) {
+      if (api::keyspace_at(slice.range.start).value_or(api::KeyspaceRef()) != keyspace) continue;
+      const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
+      if (it->valid()) return true;
+      FLUX_RETURN_IF_ERROR(it->status());
+    }
+    return false;
+  });
 }
 
 // A backup has one cut through all groups, in which each transaction is whole.
@@ -141,7 +163,7 @@ class Export {
   Status run(const std::string& dir, const std::string& partial) {
     const MonoTime began = connection_->now();
     FLUX_TRY(const DatabaseMap databases, DatabaseMap::parse(options_.databases));
-    FLUX_TRY(chosen_, choose_keyspaces(backup::Target(*connection_), databases, common_.timeout()));
+    FLUX_RETURN_IF_ERROR(check_keyspaces(backup::Target(*connection_), databases, common_.timeout()));
     FLUX_TRY(const auto node, connect_to_node(common_));
     FLUX_TRY(const Libraries libraries, list_libraries(*node));
     std::ignore = fs_.remove(partial);
@@ -154,6 +176,7 @@ class Export {
     FLUX_TRY(const backup::Inventory inventory, backup::read_inventory(*repository));
     FLUX_TRY(const backup::CutPlace cut, backup::find_cut(*repository, inventory, std::nullopt, std::nullopt));
     FLUX_TRY(const auto replay, backup::Replay::run(*repository, inventory, {.cut = cut.link}, {.scratch = dir}));
+    FLUX_TRY(chosen_, choose_keyspaces(*replay, databases));
 
     FLUX_TRY(const uint64_t keys, write(*replay, libraries, *file));
     FLUX_RETURN_IF_ERROR(file->sync());

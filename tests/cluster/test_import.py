@@ -1,5 +1,6 @@
 """Goal: an RDB file comes in whole or not at all, and the data goes out again as a file that Redis loads."""
 import gzip
+import glob
 import json
 import random
 import signal
@@ -165,6 +166,24 @@ def test_a_string_beyond_the_size_of_a_value_goes_in_and_out():
         cluster.ctl("export", str(cluster.dir / "out.rdb"))
         with Source(file=cluster.dir / "out.rdb") as back:
             assert_same(contents(source.port), contents(back.port))
+
+
+def test_an_export_has_a_database_that_is_made_while_it_runs():
+    with Cluster(1) as cluster:
+        node, file = cluster.nodes[0], cluster.dir / "late.rdb"
+        with subprocess.Popen([BIN / "fluxctl", "--endpoints", f"127.0.0.1:{node.http}", "export", file],
+                              stdout=subprocess.DEVNULL) as export:
+            # It makes this file between its first look at the keyspaces and its cut.
+            while export.poll() is None and not glob.glob(f"{cluster.dir}/fluxkv-export-*/dump.rdb"):
+                pass
+            export.send_signal(signal.SIGSTOP)
+            try:
+                raw_client(node.resp).pipeline().set("k", "v").execute_command("COPY", "k", "k", "DB", 7).execute()
+            finally:
+                export.send_signal(signal.SIGCONT)
+        assert export.returncode == 0
+        with Source(file=file) as back:
+            assert contents(back.port) == contents(back.port, 7), "the transaction is torn"
 
 
 def test_results_are_json_on_request_and_an_export_deletes_what_a_killed_one_has_left():
