@@ -155,7 +155,7 @@ class EtcdImport {
     constexpr Millis kQuietTime{3'000};  // etcd cannot be closed, so only time shows a client that still writes
     for (int round = 0; round < kCutOverRounds; ++round) {
       FLUX_TRY(const std::vector<etcd::LeaseInfo> leases, source_.leases());
-      FLUX_TRY(const server::etcd::Rules rules, source_.rules());
+      FLUX_RETURN_IF_ERROR(add_leases(leases));
       FLUX_TRY(const etcdpb::ResponseHeader before, source_.header());
       FLUX_RETURN_IF_ERROR(follow_until(before.revision()));
       if (destination_.head().revision < before.revision()) continue;
@@ -163,11 +163,13 @@ class EtcdImport {
       std::set<int64_t> unknown_leases;
       const Status same = compare(revision, unknown_leases);
       std::this_thread::sleep_for(kQuietTime);
+      FLUX_TRY(const server::etcd::Rules rules, source_.rules());
+      // Nothing that takes long may follow this last look.
       FLUX_TRY(const etcdpb::ResponseHeader after, source_.header());
       for (const etcd::LeaseInfo& lease : leases) unknown_leases.erase(lease.id);
       if (after.revision() != revision) continue;
       FLUX_RETURN_IF_ERROR(same);
-      if (unknown_leases.empty()) return open(revision, leases, rules);
+      if (unknown_leases.empty()) return open(revision, rules);
     }
     return {ErrorCode::kPrecondition,
             "the source still changes; stop its clients, and run this command again. The store stays closed"};
@@ -187,8 +189,15 @@ class EtcdImport {
     return comparison.end();
   }
 
-  Status open(int64_t revision, const std::vector<etcd::LeaseInfo>& leases, const server::etcd::Rules& rules) {
-    for (const etcd::LeaseInfo& lease : leases) FLUX_RETURN_IF_ERROR(destination_.add_lease(lease.id, lease.seconds));
+  // A lease that ends at the source after this stays without keys, until its time is over.
+  Status add_leases(const std::vector<etcd::LeaseInfo>& leases) {
+    for (const etcd::LeaseInfo& lease : leases) {
+      if (added_leases_.insert(lease.id).second) FLUX_RETURN_IF_ERROR(destination_.add_lease(lease.id, lease.seconds));
+    }
+    return {};
+  }
+
+  Status open(int64_t revision, const server::etcd::Rules& rules) {
     FLUX_RETURN_IF_ERROR(destination_.set_rules(write_fields(rules)));
     FLUX_RETURN_IF_ERROR(
         destination_.end({.revision = revision, .compacted = std::min(destination_.head().horizon + 1, revision)}));
@@ -202,7 +211,7 @@ class EtcdImport {
                        fmt::join(users, ", ")));
     tell(common_, "opened",
          fmt::format("The store equals the source and is open: {} keys and {} leases at revision {}.",
-                     destination_.head().keys, leases.size(), revision));
+                     destination_.head().keys, destination_.head().leases, revision));
     return {};
   }
 
@@ -210,6 +219,7 @@ class EtcdImport {
   EtcdSource& source_;
   EtcdDestination& destination_;
   int64_t received_ = 0;  // this program has sent all events up to this revision
+  std::set<int64_t> added_leases_;
 };
 
 // Returns the sections of a file, if its checksum is right.
