@@ -77,6 +77,16 @@ TEST_F(EtcdStoreTest, an_import_that_was_restored_jumps_although_it_is_cancelled
   EXPECT_GT(head.revision, kJumped);
 }
 
+TEST_F(EtcdStoreTest, a_cancelled_import_gives_the_revision_back) {
+  run(etcd::Jump{.is_forced = true});
+  const int64_t seen = head.revision;
+  run(etcd::BeginImport{etcd::Import{7, 8}, 5});
+  run(etcd::BeginImport{etcd::Import{9, 8}, 6}, {.import = 7});
+  EXPECT_EQ(run(etcd::BeginImport(), {.import = 9}), etcd::Refusal::kNone);
+  put("k");
+  EXPECT_EQ(head.revision, seen + 1);
+}
+
 TEST_F(EtcdStoreTest, an_import_keeps_its_revisions_unless_a_recovery_has_met_it) {
   run(etcd::BeginImport{etcd::Import{7, 8}, 5}, {.timeline = 1});
   run(etcd::EndImport{5, 5}, {.timeline = 1, .import = 7});

@@ -188,11 +188,13 @@ class Run {
     const Head old = head();
     store_ = &keys_.create<EtcdStore>(0);
     head().is_loaded = old.is_loaded, head().timeline = old.import ? old.timeline : stamp_.timeline;
-    if (!begin.import && old.is_loaded) return changed();
-    if (!begin.import) return keys_.erase(0), has_changed_ = false, Refusal::kNone;
+    // Clients may know the revision of the empty store. `compacted` keeps it, for an import that is cancelled.
+    const int64_t seen = old.import ? old.compacted : old.revision;
+    if (seen > 1) head().compacted = seen;
+    if (!begin.import && seen <= 1 && !old.is_loaded) return keys_.erase(0), has_changed_ = false, Refusal::kNone;
     head().import = begin.import;
-    head().revision = head().horizon = begin.revision;
-    head().free_next = head().free_passed = Moment::after(begin.revision);
+    head().revision = head().horizon = begin.import ? begin.revision : std::max<int64_t>(seen, 1);
+    head().free_next = head().free_passed = Moment::after(head().revision);
     return changed();
   }
 
