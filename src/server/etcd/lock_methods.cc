@@ -98,6 +98,7 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
     newest.set_keys_only(true);
     client().txn(txn, [self = shared_from_this()](const TxnResponse& response) {
       if (!response.succeeded()) return self->call_->fail(failure("mutex: session is expired"));
+      if (first_key_of(response) != nullptr) self->predecessor_ = *first_key_of(response);
       if (!self->call_->exchange()->is_open()) return self->give_up(errors::kStopped);
       if (first_key_of(response) == nullptr) return self->win(response);
       etcdpb::WatchCreateRequest watch;
@@ -118,7 +119,10 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
   // keeps its place.
   void give_up(const rpc::CallStatus& why) {
     if (call_->exchange()->is_open() || own_.rev() == 0) return call_->fail(why);
-    TxnRequest txn;
+    // The call that has made the key may have won. So a repeated call deletes it only while another key is before it.
+    const bool is_repeated = own_.rev() != entered_at_;
+    if (is_repeated && !predecessor_) return;
+    TxnRequest txn = is_repeated ? if_created_at(predecessor_->key(), predecessor_->create_revision()) : TxnRequest();
     etcdpb::Compare& is_untouched = *txn.add_compare();
     is_untouched.set_key(own_.key());
     is_untouched.set_target(etcdpb::Compare::MOD);
@@ -131,6 +135,7 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
   const std::optional<std::string> value_;
   etcdpb::LeaderKey own_;
   int64_t entered_at_ = 0;
+  std::optional<etcdpb::KeyValue> predecessor_;
 };
 
 void handle_lock(const CallPtr& call) {
