@@ -177,6 +177,7 @@ NodeProcess::~NodeProcess() {
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
+  json_executor_.reset();
   side_threads_.clear();
   paced_.clear();
   access_.reset();
@@ -395,6 +396,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
 Status NodeProcess::open_etcd_doors(const ProcessOptions& options, const std::vector<server::LoopServices>& services,
                                     size_t connections_max) {
   const EtcdDoors& wanted = options.etcd_doors;
+  if (!wanted.doors.empty()) json_executor_ = std::make_unique<env::ThreadExecutor>("flux-json");
   for (const auto& [address, keyspace] : wanted.doors) {
     FLUX_TRY(auto door, server::etcd::Door::open(certificates_->etcd_network(), services,
                                                  {.listen = address,
@@ -406,7 +408,8 @@ Status NodeProcess::open_etcd_doors(const ProcessOptions& options, const std::ve
                                                   .trusts_network = wanted.trusts_network,
                                                   .connections_max = connections_max,
                                                   .waiting_bytes = &waiting_bytes_,
-                                                  .hashing = login_executor_.get()}));
+                                                  .hashing = login_executor_.get(),
+                                                  .converting = json_executor_.get()}));
     log::info("etcd's API for {} at {}", keyspace, door->local().to_string());
     etcd_.push_back(std::move(door));
   }
@@ -504,6 +507,7 @@ Status NodeProcess::shut_down() {
   housekeeping_.reset();
   background_.reset();
   login_executor_.reset();
+  json_executor_.reset();
   side_threads_.clear();
   return node_->close();
 }

@@ -82,6 +82,7 @@ class NodeProcess {
   std::unique_ptr<env::Executor> housekeeping_;
   std::unique_ptr<env::Executor> background_;
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
+  std::unique_ptr<env::Executor> json_executor_;   // converts large bodies of etcd's clients
   std::unique_ptr<env::Executor> script_executor_;
   std::vector<std::unique_ptr<env::Executor>> side_threads_;  // one for each loop
   std::map<std::string, std::string> settings_;

@@ -26,8 +26,7 @@ class GrpcExchange final : public Exchange {
   void begin_message(size_t size) override {
     // Each stream may keep one answer that its client does not read, and there may be many streams.
     const bool lacks_room = size > ByteShare::kSmallBytes && budget_ != nullptr && budget_->is_exceeded();
-    lacks_room ? call_->finish(Error{rpc::Code::kUnavailable, "too many answers wait to be read"})
-               : call_->begin_message(size);
+    lacks_room ? call_->finish(errors::kTooManyAnswers) : call_->begin_message(size);
   }
   void append(std::string_view bytes) override { call_->append(bytes); }
   void flush() override { call_->flush(); }

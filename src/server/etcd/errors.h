@@ -25,6 +25,7 @@ inline constexpr Error kInvalidSort{kInvalidArgument, "invalid sort option"};
 inline constexpr Error kKeyNotFound{kInvalidArgument, "key not found"};
 inline constexpr Error kRequestTooLarge{kInvalidArgument, "request is too large"};
 inline constexpr Error kMalformed{kInvalidArgument, "request is malformed"};
+inline constexpr Error kLargeLease{kInvalidArgument, "lease has over 1048576 keys; delete some, or let it expire"};
 inline constexpr Error kCompacted{kOutOfRange, "mvcc: required revision has been compacted"};
 inline constexpr Error kLongLease{kOutOfRange, "too large lease TTL"};
 inline constexpr Error kNoSpace{kResourceExhausted, "mvcc: database space exceeded"};
@@ -32,6 +33,8 @@ inline constexpr Error kTooManyRequests{kResourceExhausted, "too many requests"}
 inline constexpr Error kNoLeader{kUnavailable, "no leader"};
 inline constexpr Error kTimedOut{kUnavailable, "request timed out"};
 inline constexpr Error kStopped{kUnavailable, "server stopped"};
+inline constexpr Error kDropped{kUnavailable, "the store was dropped meanwhile"};
+inline constexpr Error kTooManyAnswers{kUnavailable, "too many answers wait to be read"};
 inline constexpr Error kNotLeader{kFailedPrecondition, "not leader"};
 inline constexpr Error kBadTransferee{kFailedPrecondition, "bad leader transferee"};
 

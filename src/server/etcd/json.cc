@@ -21,11 +21,12 @@ protobuf::util::TypeResolver* type_resolver() {
 
 Result<std::vector<std::string>> read_json(std::string_view body, const protobuf::Message& type) {
   constexpr std::string_view kBlanks = " \t\r\n";
-  constexpr size_t kDepthMax = 100;
+  constexpr size_t kDepthMax = 100, kMessagesMax = 1'000;
   protobuf::util::JsonParseOptions options;
   options.ignore_unknown_fields = true;
   std::vector<std::string> messages;
   for (body.remove_prefix(std::min(body.find_first_not_of(kBlanks), body.size())); !body.empty();) {
+    if (messages.size() == kMessagesMax) return invalid_argument("the body has over 1000 messages");
     // Boost finds the end of the object. It also refuses what protobuf's parser would guess at.
     boost::json::parser parser({}, {.max_depth = kDepthMax});
     boost::system::error_code error;

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <boost/beast/http.hpp>
+#include <deque>
 
 #include "server/etcd/json.h"
 #include "server/etcd/methods.h"
@@ -21,6 +22,16 @@ constexpr size_t kJsonMessageBytesMax = 256_MiB;
 constexpr size_t kJsonUnsentBytesMax = 512_KiB;
 constexpr Micros kJsonRequestTime = Millis(30'000);
 constexpr Micros kJsonIdleTime = Millis(600'000);
+
+// Calls done(work()), which converts so many bytes. A large conversion would hold the loop, so it ends in a later turn.
+void convert(Context& context, size_t bytes, auto work, auto done) {
+  constexpr size_t kOnLoopBytesMax = 128_KiB;
+  if (bytes <= kOnLoopBytesMax || context.options.converting == nullptr) return done(work());
+  const auto result = std::make_shared<std::optional<decltype(work())>>();
+  context.options.converting->submit(
+      context.loop, [result, work = std::move(work)] { result->emplace(work()); }, [] {},
+      context.lifetime.guard([result, done = std::move(done)]() mutable { done(std::move(**result)); }));
+}
 
 const Method* find_route(std::string_view path) {
   for (const std::string_view prefix : {"/v3/", "/v3beta/", "/v3alpha/"}) {
@@ -64,7 +75,7 @@ class HttpConnection final : public JsonConnection,
     ++answers_, is_closing_ = true;
     timer_.cancel();
     share_.set(0);
-    writable_ = nullptr;
+    writable_ = nullptr, after_message_ = nullptr;
     stream_.reset();
     on_closed_();
   }
@@ -126,7 +137,7 @@ class HttpConnection final : public JsonConnection,
   }
 
   void dispatch() {
-    const beast::request<beast::string_body> request = parser_->release();
+    beast::request<beast::string_body> request = parser_->release();
     parser_.reset();
     timer_.cancel();
     has_chunks_ = request.version() >= 11;
@@ -146,10 +157,10 @@ class HttpConnection final : public JsonConnection,
     // A web page could otherwise write to a store on the machine of its reader.
     if (request.count(beast::field::origin) > 0)
       return send_error(Error{rpc::Code::kPermissionDenied, "web pages may not call this API"});
-    call(*method, request);
+    call(*method, std::move(request));
   }
 
-  void call(const Method& method, const beast::request<beast::string_body>& request);
+  void call(const Method& method, beast::request<beast::string_body> request);
 
   // --- Answers
 
@@ -159,23 +170,28 @@ class HttpConnection final : public JsonConnection,
                               std::string_view(reason.data(), reason.size()), type, framing,
                               keeps_alive_ ? "" : "Connection: close\r\n"));
   }
+  void begin_body(int status, std::string_view type, size_t size) {
+    send_head(status, type, fmt::format("Content-Length: {}\r\n", size));
+  }
   void send(const Page& page) {
-    send_head(page.status, page.type, fmt::format("Content-Length: {}\r\n", page.body.size()));
+    begin_body(page.status, page.type, page.body.size());
     stream_->send(page.body);
     end_answer();
   }
   void send_error(const rpc::CallStatus& why) { send({.status = http_status_of(why.code), .body = error_json(why)}); }
 
   // Clients take each chunk for one line.
-  void send_line(std::string_view line, int status) {
+  void begin_line(int status, size_t size) {
     if (!std::exchange(is_streaming_, true))
       send_head(status, "application/json", has_chunks_ ? "Transfer-Encoding: chunked\r\n" : "");
-    stream_->send(has_chunks_ ? fmt::format("{:x}\r\n{}\n\r\n", line.size() + 1, line) : fmt::format("{}\n", line));
-    count_bytes();
+    if (has_chunks_) stream_->send(fmt::format("{:x}\r\n", size + 1));
   }
+  void send_piece(std::string_view bytes) { stream_->send(bytes), count_bytes(); }
+  void end_line() { send_piece(has_chunks_ ? "\n\r\n" : "\n"); }
 
   void end_answer() {
     ++answers_;
+    const env::Task unused = std::exchange(after_message_, nullptr);
     if (std::exchange(is_streaming_, false) && has_chunks_) stream_->send("0\r\n\r\n");
     count_bytes();
     close_after(kJsonIdleTime);
@@ -205,7 +221,8 @@ class HttpConnection final : public JsonConnection,
   std::optional<beast::request_parser<beast::string_body>> parser_;  // none during an answer
   std::optional<http::ChunkedBody> chunks_;                          // if set, it reads the body instead of parser_
   env::Task writable_;
-  uint64_t answers_ = 0;  // that have ended
+  env::Task after_message_;  // of JsonExchange::when_writable(); it owns the exchange, which therefore cannot keep it
+  uint64_t answers_ = 0;     // that have ended
   bool has_header_ = false;
   bool has_chunks_ = true;  // the client knows them
   bool keeps_alive_ = true;
@@ -213,40 +230,52 @@ class HttpConnection final : public JsonConnection,
   bool is_closing_ = false;
 };
 
-class HttpConnection::JsonExchange final : public Exchange {
+// Converts and sends one message at a time. It is not writable meanwhile, so few others wait.
+class HttpConnection::JsonExchange final : public Exchange, public std::enable_shared_from_this<JsonExchange> {
  public:
   JsonExchange(Caller caller, const std::shared_ptr<HttpConnection>& connection, const Method& method)
-      : Exchange(std::move(caller)), connection_(connection), number_(connection->answers_), method_(method) {}
+      : Exchange(std::move(caller)),
+        context_(connection->context_),
+        connection_(connection),
+        number_(connection->answers_),
+        method_(method) {}
 
-  bool is_open() const override { return open_connection() != nullptr; }
+  void start(std::string body) {
+    const size_t bytes = body.size();
+    share_.set(bytes);
+    convert(
+        context_, bytes, [body = std::move(body), &type = *method_.request] { return read_json(body, type); },
+        std::bind_front(&JsonExchange::take_requests, shared_from_this()));
+  }
+
+  bool is_open() const override { return !end_ && open_connection() != nullptr; }
   void begin_message(size_t size) override {
-    size_ = size, message_.clear();
     if (size > kJsonMessageBytesMax)
-      fail(Error{rpc::Code::kResourceExhausted, "the response has over 256 MiB; use a limit, or gRPC"});
+      return fail(Error{rpc::Code::kResourceExhausted, "the response has over 256 MiB; use a limit, or gRPC"});
+    if (size > ByteShare::kSmallBytes && share_.is_budget_exceeded()) return fail(errors::kTooManyAnswers);
+    size_ = size;
+    message_.reserve(size);
+    share_.set(held_bytes_ += size);
   }
   void append(std::string_view bytes) override {
-    const auto connection = open_connection();
-    if (connection == nullptr || bytes.empty()) return;
+    if (!is_open() || bytes.empty()) return;
     message_ += bytes;
     if (!method_.answers_stream || message_.size() < size_) return;
-    connection->send_line(R"({"result":)" + write_json(std::exchange(message_, {}), *method_.response) + "}", 200);
+    waiting_.push_back(std::exchange(message_, {}));
+    go_on();
   }
   void flush() override {}
   void finish(rpc::CallStatus status) override {
-    const auto connection = open_connection();
-    if (connection == nullptr) return;
-    if (!method_.answers_stream)
-      return is_ok(status) ? connection->send({.body = write_json(message_, *method_.response)})
-                           : connection->send_error(status);
-    if (!is_ok(status)) connection->send_line(stream_error_json(status), http_status_of(status.code));
-    connection->end_answer();
+    if (!is_open()) return;
+    if (!method_.answers_stream && is_ok(status)) waiting_.push_back(std::exchange(message_, {}));
+    end_ = std::move(status);
+    go_on();
   }
-  bool is_writable() const override {
-    const auto connection = open_connection();
-    return connection != nullptr && connection->is_writable();
-  }
+  bool is_writable() const override { return is_open() && !sending_bytes_ && open_connection()->is_writable(); }
   void when_writable(env::Task task) override {
-    if (const auto connection = open_connection()) connection->when_writable(std::move(task));
+    if (!is_open()) return;
+    open_connection()->after_message_ = std::move(task);
+    go_on();
   }
 
  private:
@@ -255,27 +284,91 @@ class HttpConnection::JsonExchange final : public Exchange {
     return connection != nullptr && connection->answers_ == number_ ? connection : nullptr;
   }
 
+  void take_requests(const Result<std::vector<std::string>>& requests) {
+    share_.set(0);
+    if (!is_open()) return;
+    if (!requests.ok())
+      return open_connection()->send_error({rpc::Code::kInvalidArgument, requests.status().message()});
+    if (method_.handle != nullptr) return Call::start(context_, shared_from_this(), requests->front(), method_.handle);
+    const std::unique_ptr<rpc::Receiver> receiver = method_.receive(context_, shared_from_this());
+    if (receiver == nullptr) return;
+    for (const std::string& request : *requests) receiver->on_message(request);
+    receiver->on_end();
+  }
+
+  void go_on() {
+    const auto connection = open_connection();
+    if (connection == nullptr || sending_bytes_) return;
+    if (!waiting_.empty()) return convert_next();
+    if (end_) return end(*connection, *end_);
+    if (!connection->after_message_) return;
+    connection->when_writable([self = shared_from_this(), &task = connection->after_message_] {
+      if (task && !self->sending_bytes_) std::exchange(task, nullptr)();
+    });
+  }
+
+  void convert_next() {
+    sending_bytes_ = waiting_.front().size();
+    auto work = [message = std::move(waiting_.front()), &method = method_] {
+      std::string json = write_json(message, *method.response);
+      return method.answers_stream ? R"({"result":)" + std::move(json) + "}" : std::move(json);
+    };
+    waiting_.pop_front();
+    convert(context_, *sending_bytes_, std::move(work), [self = shared_from_this()](std::string json) {
+      self->json_ = std::move(json);
+      self->send_from(0);
+    });
+  }
+
+  void send_from(size_t offset) {
+    const auto connection = open_connection();
+    if (connection == nullptr) return;
+    if (offset == 0 && method_.answers_stream) connection->begin_line(200, json_.size());
+    if (offset == 0 && !method_.answers_stream) connection->begin_body(200, "application/json", json_.size());
+    connection->send_piece(std::string_view(json_).substr(offset, kJsonUnsentBytesMax));
+    if (const size_t next = offset + kJsonUnsentBytesMax; next < json_.size()) {
+      connection->close_after(kJsonIdleTime);
+      return connection->when_writable([self = shared_from_this(), next] { self->send_from(next); });
+    }
+    connection->timer_.cancel();
+    if (method_.answers_stream) connection->end_line();
+    std::string().swap(json_);
+    share_.set(held_bytes_ -= *std::exchange(sending_bytes_, std::nullopt));
+    waiting_.empty() ? go_on() : connection->when_writable([self = shared_from_this()] { self->go_on(); });
+  }
+
+  void end(HttpConnection& connection, const rpc::CallStatus& status) const {
+    if (is_ok(status)) return connection.end_answer();
+    if (!method_.answers_stream) return connection.send_error(status);
+    const std::string line = stream_error_json(status);
+    connection.begin_line(http_status_of(status.code), line.size());
+    connection.send_piece(line);
+    connection.end_line();
+    connection.end_answer();
+  }
+
+  Context& context_;
   const std::weak_ptr<HttpConnection> connection_;
   const uint64_t number_;
   const Method& method_;
-  size_t size_ = 0;
+  size_t size_ = 0;  // that message_ will have
   std::string message_;
+  std::deque<std::string> waiting_;
+  std::optional<size_t> sending_bytes_;  // of the message that is being converted, or sent from json_
+  std::string json_;
+  std::optional<rpc::CallStatus> end_;  // it follows the messages
+  size_t held_bytes_ = 0;               // of all these messages
+  ByteShare share_{context_.options.waiting_bytes};
 };
 
-void HttpConnection::call(const Method& method, const beast::request<beast::string_body>& request) {
-  const Result<std::vector<std::string>> messages = read_json(request.body(), *method.request);
-  if (!messages.ok()) return send_error({rpc::Code::kInvalidArgument, messages.status().message()});
+void HttpConnection::call(const Method& method, beast::request<beast::string_body> request) {
   Caller caller{.certified_name = std::string(stream_->peer_name()),
                 .wants_leader = request["Grpc-Metadata-Hasleader"] == "true"};
   caller.set_token(std::string(request.count("Grpc-Metadata-Token") > 0 ? request["Grpc-Metadata-Token"]
                                                                         : request[beast::field::authorization]));
   caller.set_address(stream_->peer_address());
-  const auto exchange = std::make_shared<JsonExchange>(std::move(caller), shared_from_this(), method);
-  if (method.handle != nullptr) return Call::start(context_, exchange, messages->front(), method.handle);
-  const std::unique_ptr<rpc::Receiver> receiver = method.receive(context_, exchange);
-  if (receiver == nullptr) return;
-  for (const std::string& message : *messages) receiver->on_message(message);
-  receiver->on_end();
+  count_bytes();
+  std::make_shared<JsonExchange>(std::move(caller), shared_from_this(), method)->start(std::move(request.body()));
 }
 
 }  // namespace

@@ -37,6 +37,7 @@ struct DoorOptions {
   size_t connections_max = 10'000;
   ByteBudget* waiting_bytes = nullptr;  // as for the other doors
   env::Executor* hashing = nullptr;     // for passwords; must be set, and outlive the door's calls
+  env::Executor* converting = nullptr;  // for large bodies of JSON; null: the loops convert them
   std::function<uint64_t()> entropy = system_entropy;
 };
 
