@@ -9,6 +9,8 @@ namespace {
 // Longer than an election, which clients that want a leader should not notice.
 constexpr Micros kLeaderPatience = Millis(3'000);
 constexpr Micros kCreationPause = Millis(50);
+// Without it, each write would wait for a piece of freeing from every door.
+constexpr Micros kFreeingPause = Millis(20);
 constexpr uint64_t kStepsMax = 20;
 
 }  // namespace
@@ -62,6 +64,8 @@ void Keeper::take(const Outcome& outcome, bool has_ticked) {
     const Micros pause = steps > 0 ? std::min(kTickTime, due - now) : kTickTime;
     return timer_.start(pause + (now - context_.loop.now()), [this] { look(); });
   }
+  const bool has_due_leases = head.leases > 0 && head.swept < head.tick;
+  if (has_ticked && !is_due && !has_due_leases) return timer_.start(kFreeingPause, [this] { look(); });
   context_.link.ask(store::Tick{head.tick, is_due ? steps : uint16_t{0}, context_.options.tuning.retention}, {},
                     [this](const Outcome& next, store::Nothing&) { take(next, true); });
 }
