@@ -6,6 +6,7 @@ import re
 import socket
 import subprocess
 import time
+from http.client import HTTPConnection
 
 import grpc
 import redis
@@ -331,6 +332,24 @@ def test_locks_and_elections():
         observed.cancel()
 
 
+def test_an_abandoned_call_of_the_holder_does_not_free_its_lock():
+    with EtcdCluster(flags=["--request-timeout", "60s"]) as cluster:
+        leader = cluster.store_leader()
+        client, others = cluster.client(leader), [node for node in cluster.nodes if node is not leader]
+        lease = client.grant(TTL=1000).ID
+        key = client.lock(name=b"l", lease=lease).key
+        impatient = cluster.client(leader, seconds=0.5)
+        insist(impatient.revision)
+        for node in others:
+            node.pause()
+        assert refusal(impatient.lock, name=b"l", lease=lease)[0] == 4
+        for node in others:
+            node.resume()
+        insist(client.put, key=b"k")
+        assert refusal(cluster.client(seconds=2).lock, name=b"l")[0] in (4, 14)
+        assert insist(client.range, key=key).count == 1
+
+
 def test_the_clients_of_python_and_node():
     with EtcdCluster() as cluster:
         client = Etcd3Client("127.0.0.1", cluster.ports()[0], api_path="/v3/")
@@ -361,7 +380,8 @@ def test_the_json_gateway_refuses_bad_requests():
         def post(path, body, more=b""):
             return b"POST %b HTTP/1.1\r\nContent-Length: %d\r\n%b\r\n%b" % (path, len(body), more, body)
         close = b"Connection: close\r\n"
-        for body in (b"[]", b"{", b'{"key":5}', b'{"key":"not base64!"}', b'{"lease":"x"}', b"\xff", b'{"a":' * 5000):
+        for body in (b"[]", b"{", b'{"key":5}', b'{"key":"not base64!"}', b'{"lease":"x"}', b"\xff", b'{"a":' * 5000,
+                     b'{"key":"YQ=="}' * 1001, b" " * 200_000 + b"{"):
             assert exchange(post(b"/v3/kv/put", body, close)).startswith(b"HTTP/1.1 400"), body
         assert b" 403 " in exchange(post(b"/v3/kv/put", b'{"key":"YQ=="}', close + b"Origin: http://page.test\r\n"))
         assert b" 404 " in exchange(post(b"/v3/nothing", b"{}", close))
@@ -385,6 +405,29 @@ def test_the_json_gateway_takes_each_message_of_a_stream():
             lines = connection.makefile("rb").read().partition(b"\r\n\r\n")[2].splitlines()
         results = [json.loads(line)["result"] for line in lines]
         assert [(each["ID"], each.get("TTL")) for each in results] == [("1", "100"), ("2", "200"), ("3", None)]
+
+
+def test_large_bodies_of_json_come_whole_and_in_order():
+    value = base64.b64encode(bytes(range(256)) * 4000).decode()
+    with EtcdCluster(1, flags=["--fsync", "no"]) as cluster:
+        client, port = cluster.client(), cluster.nodes[0].etcd
+        everything = {"key": "AA==", "range_end": "AA=="}
+        body = json.dumps({"create_request": {**everything, "start_revision": 2, "prev_kv": True}}).encode()
+        with contextlib.closing(HTTPConnection("127.0.0.1", port, timeout=60)) as watch:
+            watch.request("POST", "/v3/watch", body)
+            lines = watch.getresponse()
+            values = [value, "dg=="] * 15
+            for number, each in enumerate(values):
+                key = base64.b64encode(b"%02d" % number).decode()
+                assert http("POST", port, "/v3/kv/put", {"key": key, "value": each}, 60)[0] == 200
+            listed = json.loads(http("POST", port, "/v3/kv/range", everything, 60)[1])
+            assert [pair["value"] for pair in listed["kvs"]] == values
+            client.delete(**ALL)
+            client.put(key=b"end")
+            events = []
+            while len(events) <= 2 * len(values):
+                events += json.loads(lines.readline())["result"].get("events", [])
+        assert [event.get("prev_kv", event["kv"]).get("value") for event in events] == [*values, *values, None]
 
 
 def test_no_other_door_touches_a_store():
@@ -435,6 +478,21 @@ def test_a_dropped_store_cancels_its_watchers():
             cluster.ctl("keyspace", "drop", "etcd:default", "--yes")
             assert watch.next().compact_revision == 1
         assert insist(client.put, key=b"k").header.revision == 2
+
+
+def test_a_snapshot_does_not_go_on_in_the_next_store_of_its_name():
+    with EtcdCluster(1, flags=["--fsync", "no"]) as cluster:
+        client = cluster.client()
+        client.fill(40_000, b"v" * 2000)
+        revision = client.revision()
+        with grpc.insecure_channel(f"127.0.0.1:{cluster.nodes[0].etcd}",
+                                   [("grpc.http2.bdp_probe", 0), ("grpc.enable_http_proxy", 0)]) as channel:
+            pieces = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", 120)
+            next(pieces)
+            cluster.ctl("keyspace", "drop", "etcd:default", "--yes")
+            while insist(client.put, key=b"new").header.revision <= revision:
+                pass
+            assert refusal(lambda: list(pieces))[0] in (11, 14)
 
 
 def test_discovery_needs_no_etcd():

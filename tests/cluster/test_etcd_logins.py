@@ -64,11 +64,19 @@ def test_rights_hold_for_transactions_leases_and_watches():
                        {"success": [{"request_txn": {"failure": [secret]}}]},
                        {"success": [{"request_put": {"key": b"app/b", "lease": 1}}]}):
             assert refusal(ann.txn, **fields) == DENIED, fields
+        for foreign in (0, 50, 99):
+            puts = [{"request_put": {"key": b"app/%d" % i, "lease": i - foreign + 1}}
+                    for i in range(100)]
+            assert refusal(ann.txn, failure=puts) == DENIED
         assert refusal(ann.revoke, ID=1) == refusal(ann.time_to_live, ID=1, keys=True) == DENIED
         assert refusal(ann.compact, revision=1) == refusal(ann.hash) == refusal(ann.lock, name=b"l", lease=2) == DENIED
         with ann.keep_alive() as renewals:
             renewals.send(ID=2)
             assert renewals.next().TTL == 1000
+            # More than the door judges at once.
+            for lease in range(2, 300):
+                renewals.send(ID=lease)
+            assert [renewals.next().TTL for _ in range(2, 300)] == [1000] + [0] * 297
             renewals.send(ID=1)
             assert refusal(renewals.next) == DENIED
         assert "denied" in etcdctl(ports[0], "--user=ann:a", "snapshot", "save", cluster.dir / "file", ok=False)

@@ -131,7 +131,7 @@ def test_a_lease_with_more_keys_than_a_revision_may_delete():
                 client.txn(success=[{"request_put": {"key": b"%d" % number, "lease": lease}}
                                     for number in range(first, min(first + 4096, limit + 1))])
         before = client.revoke(ID=small).header.revision
-        assert "1048576 keys" in etcd_api.refusal(client.revoke, ID=lease)[1]
+        assert "lease has over 1048576 keys" in etcd_api.refusal(client.revoke, ID=lease)[1]
         wait_for("the end of the lease", lambda: client.time_to_live(ID=lease).TTL == -1, 120)
         counts = [client.range(**etcd_api.ALL, count_only=True, revision=before + step).count for step in range(3)]
         assert counts == [limit + 1, 1, 0]

@@ -48,25 +48,42 @@ bool Call::check_right(bool has_it) {
   return has_it;
 }
 
+struct Call::LeaseCheck {
+  std::vector<int64_t> unread;
+  size_t unjudged = 0;
+  env::Task then;  // null once the call has failed, or runs again
+};
+
 void Call::check_leases(std::vector<int64_t> ids, env::Task then) {
-  if (!ids.empty() && log_in()->is_root()) ids.clear();
+  // One after another, the reads for a stream of renewals would take longer than its leases last.
+  constexpr size_t kReadsAtOnce = 64;
   leases_judged_at_.reset();
-  check_lease_keys(std::move(ids), "", std::move(then));
+  if (ids.empty() || log_in()->is_root()) return then();
+  const size_t count = ids.size();
+  const auto check = std::make_shared<LeaseCheck>(LeaseCheck{std::move(ids), count, std::move(then)});
+  for (size_t i = 0; i < std::min(count, kReadsAtOnce); ++i) check_next_lease(check);
 }
 
-void Call::check_lease_keys(std::vector<int64_t> ids, const std::string& from, env::Task then) {
-  if (ids.empty()) return then();
-  const store::ReadLease read{.id = ids.back(), .keys_from = from};
-  try_ask(read,
-          [this, ids = std::move(ids), then = std::move(then)](const Outcome& outcome, store::LeasePage& page) mutable {
-            if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return fail(outcome.status);
-            if (!leases_judged_at_) leases_judged_at_ = outcome.head.revision;
-            const Rights* const rights = log_in();
-            const auto is_allowed = [&](const std::string& key) { return rights->allows(Use::kWrite, {key}); };
-            if (rights == nullptr || !check_right(std::ranges::all_of(page.keys, is_allowed))) return;
-            if (!page.has_more) ids.pop_back();
-            check_lease_keys(std::move(ids), page.has_more ? page.keys.back() + '\0' : "", std::move(then));
-          });
+void Call::check_next_lease(const std::shared_ptr<LeaseCheck>& check) {
+  check_lease_keys(check, check->unread.back(), "");
+  check->unread.pop_back();
+}
+
+void Call::check_lease_keys(const std::shared_ptr<LeaseCheck>& check, int64_t id, const std::string& from) {
+  auto judge = [this, self = shared_from_this(), check, id](const Outcome& outcome, const store::LeasePage& page) {
+    env::Task then = std::exchange(check->then, nullptr);
+    if (then == nullptr || !note(outcome)) return;
+    if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return fail(outcome.status);
+    leases_judged_at_ = std::min(leases_judged_at_.value_or(INT64_MAX), outcome.head.revision);
+    const Rights* const rights = log_in();
+    const auto is_allowed = [&](const std::string& key) { return rights->allows(Use::kWrite, {key}); };
+    if (rights == nullptr || !check_right(std::ranges::all_of(page.keys, is_allowed))) return;
+    if (!page.has_more && --check->unjudged == 0) return then();
+    check->then = std::move(then);
+    if (page.has_more) return check_lease_keys(check, id, page.keys.back() + '\0');
+    if (!check->unread.empty()) check_next_lease(check);
+  };
+  context_.link.ask(store::ReadLease{.id = id, .keys_from = from}, terms(), std::move(judge));
 }
 
 bool Call::note(const Outcome& outcome) {

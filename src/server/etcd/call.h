@@ -40,7 +40,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   }
   // `way`: the link, or a joiner.
   void try_ask(auto& way, const auto& request, auto done) {
-    way.ask(request, {.rules = rules_, .is_serializable = is_serializable_, .deadline = deadline()},
+    way.ask(request, terms(),
             [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
               if (self->note(outcome)) done(outcome, answer);
             });
@@ -59,6 +59,7 @@ class Call final : public std::enable_shared_from_this<Call> {
         request, {.is_serializable = is_serializable_, .deadline = deadline()},
         [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
           if (!outcome.ok()) return self->fail(outcome.status);
+          if (outcome.keyspace != self->newest_.keyspace) return self->fail(errors::kDropped);
           if (self->exchange_->is_open()) done(answer);
         });
   }
@@ -79,11 +80,14 @@ class Call final : public std::enable_shared_from_this<Call> {
 
  private:
   MonoTime deadline() const { return exchange_->caller().deadline; }
+  Terms terms() const { return {.rules = rules_, .is_serializable = is_serializable_, .deadline = deadline()}; }
   void run();
   void run_with_new_rules();
   // Returns false if the handler runs again.
   bool note(const Outcome& outcome);
-  void check_lease_keys(std::vector<int64_t> ids, const std::string& from, env::Task then);
+  struct LeaseCheck;
+  void check_next_lease(const std::shared_ptr<LeaseCheck>& check);
+  void check_lease_keys(const std::shared_ptr<LeaseCheck>& check, int64_t id, const std::string& from);
 
   Context& context_;
   const ExchangePtr exchange_;

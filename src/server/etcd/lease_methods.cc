@@ -28,7 +28,10 @@ void handle_revoke(const CallPtr& call) {
   etcdpb::LeaseRequest request;
   if (!call->parse(request) || call->log_in() == nullptr) return;
   call->check_leases({request.id()}, [call, id = request.id()] {
-    call->ask(store::Revoke{id, call->leases_judged_at()}, [call](store::Nothing&) { call->answer(); });
+    call->try_ask(store::Revoke{id, call->leases_judged_at()}, [call](const Outcome& outcome, store::Nothing&) {
+      if (outcome.refusal == store::Refusal::kTooManyKeys) return call->fail(errors::kLargeLease);
+      outcome.ok() ? call->answer() : call->fail(outcome.status);
+    });
   });
 }
 

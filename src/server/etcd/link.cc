@@ -42,7 +42,7 @@ void Link::attempt(PendingPtr pending) {
         services_.admin->keyspace(api::kDefaultKeyspaceName) && services_.admin->cluster_version() < kVersion3;
     return retry(std::move(pending),
                  is_old ? Status(ErrorCode::kPrecondition, "etcd's API needs 'fluxctl upgrade finalize'")
-                        : Status(ErrorCode::kUnavailable, "the store does not exist yet"));
+                        : Status(ErrorCode::kNotFound, "the store does not exist yet; see the node's log"));
   }
   const store::Encoded& command = pending->command;
   const store::Route route{

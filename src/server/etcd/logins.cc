@@ -33,20 +33,26 @@ void Logins::catch_up(Refreshed done) {
   link_.ask(store::ReadRules(), {.is_serializable = true},
             [this, done = std::move(done)](const Outcome& outcome, std::string& stored) mutable {
               // Older rules would never pass as those of a command, but watchers would be judged by them.
-              const bool is_behind = outcome.ok() && outcome.keyspace == keyspace_ && outcome.head.rules < revision_;
-              is_behind ? refresh(std::move(done)) : done(take(outcome, stored));
+              is_behind(outcome) ? refresh(std::move(done)) : done(take(outcome, stored));
             });
 }
 
 void Logins::read() {
   is_reading_ = true;
   link_.ask(store::ReadRules(), {},
-            [this, waiting = std::exchange(waiting_, {})](const Outcome& outcome, std::string& stored) mutable {
-              const rpc::CallStatus status = take(outcome, stored);
+            [this, known = revision_, waiting = std::exchange(waiting_, {})](const Outcome& outcome,
+                                                                             std::string& stored) mutable {
+              // A call that has begun with the newer rules of catch_up() must not go on with these.
+              const bool is_overtaken = revision_ != known && is_behind(outcome);
+              const rpc::CallStatus status = is_overtaken ? rpc::CallStatus() : take(outcome, stored);
               for (Refreshed& done : waiting) done(status);
               is_reading_ = false;
               if (!waiting_.empty()) read();
             });
+}
+
+bool Logins::is_behind(const Outcome& outcome) const {
+  return outcome.ok() && outcome.keyspace == keyspace_ && outcome.head.rules < revision_;
 }
 
 rpc::CallStatus Logins::take(const Outcome& outcome, std::string_view stored) {

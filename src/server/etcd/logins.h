@@ -33,6 +33,8 @@ class Logins {
  private:
   const Rights* identify(const Caller& caller, WallMillis now, rpc::CallStatus& why);
   void read();
+  // Whether the answer has older rules than the copy.
+  bool is_behind(const Outcome& outcome) const;
   rpc::CallStatus take(const Outcome& outcome, std::string_view stored);
 
   env::Loop& loop_;

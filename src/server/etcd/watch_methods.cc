@@ -39,6 +39,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   void on_reset() override { reset_at_ = std::max<int64_t>(tail_.through(), 1), fetched_ = nullptr; }
   void on_tick() override {
     has_failed_ = false;
+    if (is_blocked_) fetched_ = nullptr;  // the client may never read again
     if (context_.loop.now() >= progress_at_) is_progress_due_ = true, progress_at_ = next_progress();
     pump();
   }

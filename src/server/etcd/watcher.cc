@@ -32,6 +32,7 @@ class LargeRevision final : public std::enable_shared_from_this<LargeRevision> {
  private:
   void take(const Outcome& outcome, const store::EventPage& page) {
     if (!outcome.ok()) return has_begun_ ? give_up() : done_(outcome);
+    if (outcome.keyspace != keyspace_) return give_up();
     std::string events;
     store::for_each_record<store::DatedEvent>(page.events,
                                               [&](const auto& each) { watcher_.add(WireEvent(each), events); });
@@ -75,6 +76,7 @@ class LargeRevision final : public std::enable_shared_from_this<LargeRevision> {
   const ExchangePtr exchange_;
   const Watcher watcher_;
   const std::string first_fields_;
+  const KeyspaceId keyspace_ = context_.tail.newest().keyspace;
   Done done_;
   size_t bytes_left_ = 0;
   bool has_begun_ = false;
