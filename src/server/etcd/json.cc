@@ -42,12 +42,13 @@ Result<std::vector<std::string>> read_json(std::string_view body, const protobuf
   return messages;
 }
 
-std::string write_json(std::string_view message, const protobuf::Message& type) {
+std::string write_json(const std::string& message, const protobuf::Message& type) {
   protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;
   std::string json;
-  const auto status = protobuf::util::BinaryToJsonString(type_resolver(), "/" + type.GetTypeName(),
-                                                         std::string(message), &json, options);
+  json.reserve(message.size() / 2 * 3);  // for base64
+  const auto status =
+      protobuf::util::BinaryToJsonString(type_resolver(), "/" + type.GetTypeName(), message, &json, options);
   return status.ok() ? json : error_json({rpc::Code::kInternal, "the response cannot be written as JSON"});
 }
 

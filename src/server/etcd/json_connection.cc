@@ -18,6 +18,8 @@ namespace beast = boost::beast::http;
 constexpr uint32_t kJsonHeaderBytesMax = 16_KiB;
 // A response is turned into JSON as a whole.
 constexpr size_t kJsonMessageBytesMax = 256_MiB;
+// With its text, it takes about so many times its size.
+constexpr size_t kJsonGrowth = 3;
 // A stream calls on_drained() only after it has had about so many unsent bytes (rpc::Connection::stream_options()).
 constexpr size_t kJsonUnsentBytesMax = 512_KiB;
 constexpr Micros kJsonRequestTime = Millis(30'000);
@@ -63,7 +65,8 @@ class HttpConnection final : public JsonConnection,
     size_t consumed = 0;
     for (size_t taken = 1; taken > 0 && consumed < data.size() && parser_; consumed += taken)
       taken = take(data.substr(consumed));
-    // Reading goes on during an answer, because only that shows when the client leaves.
+    // Reading goes on during an answer, because only that shows when the client leaves. But a long pipeline must wait.
+    if (!parser_ && !is_closing_ && data.size() - consumed > kJsonHeaderBytesMax) stream_->pause_reading();
     return is_closing_ ? data.size() : consumed;
   }
   void on_drained(env::Stream&) override {
@@ -255,7 +258,7 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
     if (size > ByteShare::kSmallBytes && share_.is_budget_exceeded()) return fail(errors::kTooManyAnswers);
     size_ = size;
     message_.reserve(size);
-    share_.set(held_bytes_ += size);
+    share_.set(held_bytes_ += kJsonGrowth * size);
   }
   void append(std::string_view bytes) override {
     if (!is_open() || bytes.empty()) return;
@@ -333,7 +336,7 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
     connection->timer_.cancel();
     if (method_.answers_stream) connection->end_line();
     std::string().swap(json_);
-    share_.set(held_bytes_ -= *std::exchange(sending_bytes_, std::nullopt));
+    share_.set(held_bytes_ -= kJsonGrowth * *std::exchange(sending_bytes_, std::nullopt));
     waiting_.empty() ? go_on() : connection->when_writable([self = shared_from_this()] { self->go_on(); });
   }
 
