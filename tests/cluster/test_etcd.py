@@ -332,6 +332,19 @@ def test_locks_and_elections():
         observed.cancel()
 
 
+def test_a_waiter_without_its_key_waits_again_while_its_lease_lasts():
+    with EtcdCluster(1) as cluster:
+        client = cluster.client()
+        held = client.lock(name=b"l")
+        lasting, ending = (client.begin("lock", name=b"l", lease=client.grant(TTL=100, ID=i).ID) for i in (1, 2))
+        wait_for("their keys", lambda: client.range(**prefix(b"l/")).count == 3)
+        client.delete(key=b"l/1")
+        client.revoke(ID=2)
+        client.unlock(key=held.key)
+        assert refusal(ending.result) == (2, "mutex: session is expired")
+        assert lasting.result().key == b"l/1" and client.range(key=b"l/1").count == 1
+
+
 def test_an_abandoned_call_of_the_holder_does_not_free_its_lock():
     with EtcdCluster(flags=["--request-timeout", "60s"]) as cluster:
         leader = cluster.store_leader()
@@ -391,6 +404,8 @@ def test_the_json_gateway_refuses_bad_requests():
         chunked += b'7\r\n{"key":\r\n7\r\n"YQ=="}\r\n0\r\n\r\n'
         answers = exchange(chunked + post(b"/v3/kv/range", b'{"key":"YQ==","unknown":1}', close))
         assert answers.count(b"200 OK") == 2 and b'"kvs":[{"key":"YQ==","create_revision":"2"' in answers
+        large = post(b"/v3/kv/put", b'{"key":"YQ==","value":"%b"}' % (b"dmFs" * 50_000))
+        assert exchange(large * 30 + post(b"/v3/kv/put", b'{"key":"YQ=="}', close)).count(b"200 OK") == 31
         status, text = http("POST", port, "/v3/kv/lease/revoke", {"ID": 5})
         assert (status, json.loads(text)["code"]) == (404, 5)
 

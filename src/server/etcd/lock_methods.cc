@@ -97,7 +97,8 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
     newest.set_max_create_revision(own_.rev() - 1);
     newest.set_keys_only(true);
     client().txn(txn, [self = shared_from_this()](const TxnResponse& response) {
-      if (!response.succeeded()) return self->call_->fail(failure("mutex: session is expired"));
+      // The lease has ended, or an abandoned call of the same client has taken the key along.
+      if (!response.succeeded()) return self->call_->exchange()->is_open() ? self->enter(self->own_.lease()) : void();
       if (first_key_of(response) != nullptr) self->predecessor_ = *first_key_of(response);
       if (!self->call_->exchange()->is_open()) return self->give_up(errors::kStopped);
       if (first_key_of(response) == nullptr) return self->win(response);
@@ -118,6 +119,7 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
   // Deletes the key of a client that has left, unless a later call has put it again. A client that is told of an error
   // keeps its place.
   void give_up(const rpc::CallStatus& why) {
+    if (own_.rev() != 0 && why.code == rpc::Code::kNotFound) return call_->fail(failure("mutex: session is expired"));
     if (call_->exchange()->is_open() || own_.rev() == 0) return call_->fail(why);
     // The call that has made the key may have won. So a repeated call deletes it only while another key is before it.
     const bool is_repeated = own_.rev() != entered_at_;
