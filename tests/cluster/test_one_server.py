@@ -67,10 +67,10 @@ def all_doors(flags=()):
         yield cluster, servers
 
 
-def stall_a_publisher(cluster, channel):
+def stall_a_publisher(cluster, channel, messages_before):
     stalled = cluster.follower()
     publisher, subscriber = Wire(stalled), Wire(cluster.leader())
-    for _ in range(8):  # long enough to learn who listens
+    for _ in range(messages_before):  # meanwhile it learns who listens
         publisher("PUBLISH", "other", "text")
         time.sleep(0.1)
     stalled.pause()
@@ -83,11 +83,12 @@ def stall_a_publisher(cluster, channel):
 def test_a_publisher_that_missed_a_subscription_does_not_skip_it():
     with Cluster() as cluster:
         wait_until_linked(cluster.nodes)
-        stall_a_publisher(cluster, "few")
+        stall_a_publisher(cluster, "few", 8)
         # A cluster of this size has no leases. The added nodes need not run.
         for number, port in enumerate(free_ports(15)):
             cluster.ctl("node", "add", f"absent{number}=127.0.0.1:{port}", "--role", "reader")
-        stall_a_publisher(cluster, "many")
+        stall_a_publisher(cluster, "just grown", 0)
+        stall_a_publisher(cluster, "many", 35)
 
 
 def test_subscribers_are_counted_at_every_door():

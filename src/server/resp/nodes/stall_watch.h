@@ -14,10 +14,10 @@ class StallWatch {
   // A pause of `stall` counts until `recovery` after its end.
   StallWatch(env::Loop& loop, Micros stall, Micros recovery) : loop_(loop), stall_(stall), recovery_(recovery) {}
 
-  // While the watch is off, the loop counts as steady.
+  // While the watch is off, the loop counts as steady. It begins as after a pause, because it may just have missed one.
   void set_on(bool is_on) {
     if (!is_on) return timer_.cancel(), void(steady_until_ = MonoTime::infinite());
-    if (steady_until_.load() == MonoTime::infinite()) beat();
+    if (steady_until_.load() == MonoTime::infinite()) steady_until_ = MonoTime(), beat();
   }
   bool is_steady(MonoTime now) const { return now < steady_until_.load() && now >= steady_from_.load(); }
 
