@@ -72,6 +72,27 @@ TEST(Scenario, a_leader_whose_disk_is_full_gives_way) {
   EXPECT_LE(nodes.node(full).stats().wal.segments_live, 8u);
 }
 
+// Each of its followers is level with it, but one or all of them would decline to lead.
+TEST(Scenario, a_drained_leader_serves_until_a_node_with_space_takes_over) {
+  for (const bool are_all_short : {false, true}) {
+    SCOPED_TRACE(are_all_short);
+    Nodes nodes(78, 3, small_log);
+    balance(nodes, "off");
+    nodes.make_leader(2);
+    const size_t added = nodes.join(2);
+    const std::vector<size_t> short_ones = are_all_short ? std::vector<size_t>{0, 1} : std::vector<size_t>{0};
+    for (const size_t i : short_ones) nodes.fs(i).set_free_bytes(20'000);
+    for (const size_t i : short_ones) nodes.until([&] { return nodes.node(i).stats().log_full; });
+    const api::ClusterReply drained = nodes.change(2, api::DrainNode{.node = nodes.id(2)});
+    ASSERT_TRUE(drained.status.ok()) << drained.status.to_string();
+    for (int i = 0; i < 100; ++i, nodes.pass(Millis(100)))
+      ASSERT_EQ(nodes.write(added, {api::Delete{.key = "k"}}).status.to_string(), "ok") << i;
+    EXPECT_EQ(nodes.leader() == 2, are_all_short);
+    for (const size_t i : short_ones) nodes.fs(i).set_free_bytes(std::nullopt);
+    nodes.wait_plan_done(added, drained.plan);
+  }
+}
+
 // The next leader takes its time to save its vote.
 TEST(Scenario, writes_wait_while_a_full_leader_hands_over) {
   Nodes nodes(77, 3, small_log);

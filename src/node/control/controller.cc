@@ -19,8 +19,8 @@ namespace {
 constexpr Micros kTick = Millis(100);
 // Pause after a refused command. Its reason may disappear without an event.
 constexpr Micros kPauseAfterRefusal = Millis(300);
-// Pause between two attempts to bring the leadership of group 0 to a preferred region.
-constexpr Micros kRegionPause = Millis(5'000);
+// Pause between two attempts to transfer the leadership of group 0, because its changes wait during each.
+constexpr Micros kLeadershipPause = Millis(5'000);
 constexpr size_t kLargeConfig = 128;  // nodes and groups
 constexpr size_t kVotersFewest = 3;
 static_assert(ctrl::kPresentNodesMax <= raft::kMembersMax, "every node must fit into group 0");
@@ -397,7 +397,10 @@ void Controller::change_members() {
   if (!step) return;
   const bool loses_vote = step->kind == raft::ConfigStepKind::kRemove ||
                           (step->kind == raft::ConfigStepKind::kAddLearner && core.membership().is_voter(step->node));
-  if (loses_vote && step->node == core.id()) return transfer(kNobody);  // the next leader removes this node
+  if (loses_vote && step->node == core.id()) {
+    if (loop_.now() >= transfer_not_before_) transfer(kNobody);  // the next leader removes this node
+    return;
+  }
   // A removed node should see its removal in the log of group 0. Once it is not a member, it gets no more of that log,
   // so wait for a few heartbeats first.
   if (step->kind == raft::ConfigStepKind::kRemove) {
@@ -411,7 +414,10 @@ void Controller::change_members() {
 
 void Controller::transfer(NodeId target) {
   changing_ = true;
-  replica_.leadership().transfer(target, lifetime_.guard([this](const Status&) { changing_ = false; }));
+  replica_.leadership().transfer(target, lifetime_.guard([this](const Status& status) {
+    changing_ = false;
+    if (status.code() == ErrorCode::kTimeout) transfer_not_before_ = loop_.now() + kLeadershipPause;
+  }));
 }
 
 void Controller::move_to_preferred_region() {
@@ -422,7 +428,7 @@ void Controller::move_to_preferred_region() {
   if (best.contains(core.id())) return;
   for (const raft::PeerStatus& peer : core.peers(loop_.now())) {
     if (!best.contains(peer.id) || !peer.has_caught_up()) continue;
-    transfer_not_before_ = loop_.now() + kRegionPause;
+    transfer_not_before_ = loop_.now() + kLeadershipPause;
     return transfer(peer.id);
   }
 }

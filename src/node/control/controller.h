@@ -109,7 +109,7 @@ class Controller {
   bool quiet_ = false;
   bool has_data_ = false;
   MonoTime refused_until_;        // pause after a refusal
-  MonoTime transfer_not_before_;  // to a preferred region
+  MonoTime transfer_not_before_;  // after one that has failed, or went to a preferred region
   Index hand_over_after_;         // the next hand-over waits until the standbys have the log up to here; 0: none waits
 
   std::map<NodeId, MonoTime> leaving_;  // members that should be removed, and since when

@@ -15,6 +15,8 @@ namespace {
 
 // How often the progress of a new member is reported to the controller.
 constexpr Micros kReportEvery = Millis(500);
+// Writes wait during a transfer of leadership, also the deletions that a successor with a full disk needs.
+constexpr Micros kLeavePause = Millis(5'000);
 // A new member may need a second snapshot, if the log had to be shortened just then. If it needs more, it is too slow.
 constexpr uint64_t kSnapshotsAgainMax = 1;
 
@@ -177,10 +179,12 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
 }
 
 void MemberChanger::leave_to_next_leader() {
+  if (host_.loop().now() < leave_not_before_) return;
   changing_ = true;
   replica_.leadership().transfer(kNobody, lifetime_.guard([this](const Status& status) {
     changing_ = false;
     if (status.ok()) return;
+    if (status.code() == ErrorCode::kTimeout) leave_not_before_ = host_.loop().now() + kLeavePause;
     const NodeId self = replica_.core().id();
     const std::string what = fmt::format("node {} leads group {} and cannot hand it over", self, replica_.id());
     blocked(cause_of(what, status, replica_.id()));

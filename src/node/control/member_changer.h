@@ -78,6 +78,7 @@ class MemberChanger {
   };
   std::map<NodeId, Sent> sent_;  // snapshots, by the node that receives them
   MonoTime report_not_before_;
+  MonoTime leave_not_before_;
   ctrl::ChangeMembers current_;    // the step that this node works on, or worked on last
   Trouble trouble_;                // of that step
   uint64_t missing_ = UINT64_MAX;  // the fewest entries that its learner has lacked so far

@@ -18,10 +18,23 @@ constexpr Micros kRecovery = Millis(60'000);
 // The time between two attempts to give way. After all other nodes have been tried, kRecovery passes first.
 constexpr Micros kGiveWayPause = Millis(1'000);
 
+// The voter that answers, has space and is furthest along; kNobody if there is none. One without space would decline.
+NodeId successor_with_space(const raft::Core& core, const Admission& admission, MonoTime now) {
+  std::optional<raft::PeerStatus> best;
+  for (const raft::PeerStatus& peer : core.peers(now)) {
+    if (!peer.voter || !peer.recently_active || admission.is_peer_short(peer.id, now)) continue;
+    if (!best || peer.match > best->match) best = peer;
+  }
+  return best ? best->id : kNobody;
+}
+
 }  // namespace
 
 void Leadership::transfer(NodeId target, api::AdminDone done) {
   if (!replica_.running()) return done(replica_.halted);
+  const MonoTime now = host_.loop().now();
+  if (target == kNobody && replica_.leads() && host_.admission().is_some_peer_short(now))
+    target = successor_with_space(core(), host_.admission(), now);
   const uint64_t ticket = replica_.new_ticket();
   transfers_.emplace(ticket, std::move(done));
   replica_.step(raft::TransferRequested{.ticket = ticket, .target = target});
