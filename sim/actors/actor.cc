@@ -15,7 +15,11 @@ void Actor::begin(Phase phase) {
   if (is_cancelled_) return;
   fiber_.start([this, phase] {
     if (phase == Phase::kPrepare) return prepare();
-    if (phase == Phase::kAudit) return audit();
+    if (phase == Phase::kAudit) {
+      // An earlier audit may have ended in an election.
+      if (insist("a leader of the controller", [this] { return !cluster_.members().empty(); })) audit();
+      return;
+    }
     while (!is_stopped_) step();
     if (!is_cancelled_) finish();
   });

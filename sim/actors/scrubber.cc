@@ -64,7 +64,7 @@ class Scrubber final : public Actor {
       if (replica != nullptr) kinds.insert(has_rot(replica->engine()));
     }
     if (kinds.size() > 1) decide(group);
-    return kinds.size() <= 1;
+    return kinds.size() <= 1 && !cluster_.members().empty();
   }
 
   // The operator settles a comparison without a majority. He trusts a right copy, or any if there is none.

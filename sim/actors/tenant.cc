@@ -97,6 +97,8 @@ class Tenant final : public Actor {
   }
 
   void check_rate() {
+    // A restore may just have made the keyspace anew, and a gateway asks for the rates only twice a second.
+    if (cluster_.knobs().has_gateway) sleep(Millis(1'000));
     const std::vector<Words> commands(2 * kTenantRate, rng_.chance(0.5) ? Words{"get", "none"} : Words{"del", "none"});
     const MonoTime began = now();
     if (std::ranges::any_of(connection_.ask_all(commands), is_error)) return;
