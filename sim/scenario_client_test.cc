@@ -40,13 +40,15 @@ class Program {
     nodes_.until([&] { return pending->has_value(); });
     return pending->value_or(api::WriteReply{.status = Status(ErrorCode::kCancelled, "no answer")});
   }
-  Pending<api::WriteReply> begin(const api::Command& command, api::SessionRef session = {}) {
+  Pending<api::WriteReply> begin(const api::Command& command, api::SessionRef session = {},
+                                 api::KeyspaceRef keyspace = {}) {
     auto pending = std::make_shared<std::optional<api::WriteReply>>();
-    loop_.post([this, command, session, pending] {
-      client_.write({.commands = std::span(&command, 1), .session = session}, [pending](api::WriteReply reply) {
-        EXPECT_FALSE(pending->has_value()) << "answered twice";
-        *pending = std::move(reply);
-      });
+    loop_.post([this, command, session, keyspace, pending] {
+      client_.write({.commands = std::span(&command, 1), .keyspace = keyspace, .session = session},
+                    [pending](api::WriteReply reply) {
+                      EXPECT_FALSE(pending->has_value()) << "answered twice";
+                      *pending = std::move(reply);
+                    });
     });
     return pending;
   }
@@ -299,6 +301,20 @@ TEST(ScenarioClient, nobody_there_is_a_definite_error_and_not_for_ever) {
   nodes.settle();
   EXPECT_TRUE(program.write(api::Put{.key = "k", .value = "v"}).status.ok());
   EXPECT_EQ(program.get("k").value, "v");
+}
+
+TEST(ScenarioClient, a_dropped_keyspace_is_reported_at_once) {
+  Nodes nodes(1, 3);
+  ASSERT_TRUE(nodes.change(0, api::CreateKeyspace{.name = "orders"}).status.ok());
+  nodes.pass(Millis(1'000));
+  Program program(nodes, {0});
+  program.wait_map();
+  const api::KeyspaceRef orders = program.client().keyspace("orders").value();
+  ASSERT_TRUE(nodes.change(0, api::DropKeyspace{.name = "orders"}).status.ok());
+  nodes.pass(Millis(1'000));
+  const auto written = program.begin(api::Put{.key = "k", .value = "v"}, {}, orders);
+  ASSERT_TRUE(nodes.until([&] { return written->has_value(); }, Millis(200)));
+  EXPECT_EQ((*written)->status.code(), ErrorCode::kNotFound);
 }
 
 TEST(ScenarioClient, flushall_leaves_the_later_writes_of_a_client_without_lanes) {

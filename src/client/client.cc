@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "api/dropped_keyspace.h"
 #include "api/errors.h"
 #include "api/rate_refusal.h"
 #include "base/check.h"
@@ -306,6 +307,10 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
     FLUX_PROBE("a node does not know yet what a client asks for");
     failure = Status(ErrorCode::kUnavailable, failure.message());
   }
+  // The answer names the node's newest map, but its worker may have refused by an older one. So it must say so twice.
+  constexpr std::string_view kMayBeDropped = "the keyspace of the request is new to the node, or has been dropped";
+  if (api::is_dropped_keyspace(failure) && open.refused.message() != kMayBeDropped)
+    failure = Status(ErrorCode::kUnavailable, std::string(kMayBeDropped));
   const ErrorCode code = failure.code();
   // The user was changed since he has logged in, or the node has forgotten his login.
   if (code == ErrorCode::kUnauthenticated) {

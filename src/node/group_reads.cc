@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "api/dropped_keyspace.h"
 #include "base/fields.h"
 #include "base/probe.h"
 #include "client/split.h"
@@ -119,7 +120,7 @@ void GroupReads::random_key(api::ReadRequest request, size_t tried, MonoTime dea
     request.after = {};
   }
   const std::vector<GroupId> groups = routes_().groups_of(request.keyspace);
-  if (groups.empty()) return answer_later(loop_, std::move(done), dropped_keyspace());
+  if (groups.empty()) return answer_later(loop_, std::move(done), api::dropped_keyspace());
   GroupId group = groups[rng_.below(groups.size())];
   if (tried > 0) group = groups[(tried - 1) % groups.size()];
   const bool last = tried >= groups.size();

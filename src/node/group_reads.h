@@ -13,8 +13,6 @@
 
 namespace flux::node {
 
-inline Status dropped_keyspace() { return {ErrorCode::kNotFound, "the keyspace of the request has been dropped"}; }
-
 class GroupReads {
  public:
   // Returns the newest owners of the keys.

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "api/copies.h"
+#include "api/dropped_keyspace.h"
 #include "api/errors.h"
 #include "api/limits.h"
 #include "base/overloaded.h"
@@ -186,7 +187,7 @@ void Router::write(const api::WriteRequest& request, api::WriteDone done) {
   if (request.durability != ReplicationMode::kAsync) return write_durably(request, std::move(done));
   if (worker_.is_closed()) return answer_later(worker_.loop(), std::move(done), {.status = worker_.why_closed()});
   if (is_dropped(request.keyspace))
-    return answer_later(worker_.loop(), std::move(done), {.status = dropped_keyspace()});
+    return answer_later(worker_.loop(), std::move(done), {.status = api::dropped_keyspace()});
   if (request.may_join_run && join_run(request, done)) return;
   if (!runs_.empty()) send_runs();
   if (Status status = client::check_session(request); !status.ok()) {
@@ -305,7 +306,7 @@ void Router::route(WaitingWrite write, Map map) {
     return write.waiter.done({.status = std::move(status)});
   }
   const api::WriteRequest request = decoded_.view();
-  if (is_dropped(request.keyspace)) return write.waiter.done({.status = dropped_keyspace()});
+  if (is_dropped(request.keyspace)) return write.waiter.done({.status = api::dropped_keyspace()});
   const GroupId single = client::single_group(routes(), request);
   if (single != kNoGroup) return send(single, std::move(write));
   if (routes().empty()) return reroute(std::move(write));
@@ -413,7 +414,7 @@ void Router::read(const api::ReadRequest& request, api::ReadDone done) {
     return answer_later(worker_.loop(), std::move(done), worker_.why_closed());
   }
   const client::RoutingMap& map = routes();
-  if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), dropped_keyspace());
+  if (is_dropped(request.keyspace)) return answer_later(worker_.loop(), std::move(done), api::dropped_keyspace());
   if (!request.after.empty()) {
     if (Status status = check_positions(request); !status.ok())
       return answer_later(worker_.loop(), std::move(done), std::move(status));
@@ -463,7 +464,7 @@ void Router::route(WaitingRead read) {
   const client::RoutingMap& map = routes();
   if (map.empty()) return reroute(std::move(read));
   const api::ReadRequest request = read.view(read_keys_);
-  if (is_dropped(request.keyspace)) return read.done({.status = dropped_keyspace()});
+  if (is_dropped(request.keyspace)) return read.done({.status = api::dropped_keyspace()});
   const auto keep = [&] { return std::make_shared<WaitingRead>(std::move(read)); };
   const auto send_to_named = [&](GroupId id) {
     const ctrl::Group* const group = worker_.cluster_state()->config->group(id);

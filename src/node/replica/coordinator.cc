@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "api/dropped_keyspace.h"
 #include "api/elements.h"
 #include "api/errors.h"
 #include "api/limits.h"
@@ -214,8 +215,7 @@ void Coordinator::ask(TxnBatch& batch) {
     // A node that has just started may lead before it knows any keyspace. Such attempts prove nothing.
     if (host_.placement()->flushed_ranges().empty()) batch.failures = 0;
     const bool gives_up = questions.status().code() == ErrorCode::kWrongShard && batch.failures >= kUnownedAttemptsMax;
-    return on_failure(batch, gives_up ? Status(ErrorCode::kNotFound, "the keyspace of the request has been dropped")
-                                      : questions.status());
+    return on_failure(batch, gives_up ? api::dropped_keyspace() : questions.status());
   }
   for (TxnBatch::Question& question : *questions) {
     host_.send_step(
