@@ -132,8 +132,8 @@ class Node:
     def end(self, number, seconds=15):
         process, self.process = self.process, None
         self.note_crash(process.poll())
-        process.send_signal(signal.SIGCONT)
         process.send_signal(number)
+        process.send_signal(signal.SIGCONT)  # last, so that a paused node does not run before it is killed
         code = process.wait(seconds)
         if number != signal.SIGKILL:
             self.note_crash(code)

@@ -17,11 +17,24 @@ KEYS = {f"k{i}".encode(): str(i).encode() for i in range(500)}
 
 
 def lose(cluster, nodes):
-    """Kills the nodes once all replicas have the same entries."""
-    def is_replicated():
-        ends = {(g["id"], g["applied_index"]) for n in cluster.running() for g in n.status()["groups"]}
+    """Kills the nodes at one moment, at which all replicas have applied the same entries and hold no others."""
+    def is_replicated(running):
+        ends = {(g["id"], g[end]) for n in running for g in n.status()["groups"]
+                for end in ("applied_index", "last_index")}
         return len(ends) == len(dict(ends))
-    wait_for("replication", is_replicated)
+
+    # Between two kills, the second node could win an election and leave an entry that nobody commits.
+    def are_paused_in_step():
+        if not is_replicated(cluster.running()):
+            return False
+        for node in nodes:
+            node.pause()
+        if is_replicated(node for node in cluster.running() if node not in nodes):
+            return True
+        for node in nodes:
+            node.resume()
+        return False
+    wait_for("replication", are_paused_in_step)
     for node in nodes:
         node.kill()
 
