@@ -345,6 +345,22 @@ def test_a_waiter_without_its_key_waits_again_while_its_lease_lasts():
         assert lasting.result().key == b"l/1" and client.range(key=b"l/1").count == 1
 
 
+def test_a_waiter_that_wakes_after_its_client_has_unlocked_takes_no_lock():
+    with EtcdCluster() as cluster:
+        leader = cluster.store_leader()
+        client, late = cluster.client(leader), next(node for node in cluster.nodes if node is not leader)
+        held, lease = client.lock(name=b"l"), client.grant(TTL=1000).ID
+        forgotten = cluster.client(late, seconds=60).begin("lock", name=b"l", lease=lease)
+        wait_for("its watch", lambda: any(door["watchers"] for door in json.loads(
+            cluster.ctl("-o", "json", "etcd", "status"))["stores"][0]["doors"]))
+        late.pause()
+        insist(client.unlock, key=held.key)
+        client.unlock(key=client.lock(name=b"l", lease=lease).key)
+        late.resume()
+        assert refusal(forgotten.result) == (2, "mutex: session is expired")
+        assert client.range(**prefix(b"l/")).count == 0
+
+
 def test_an_abandoned_call_of_the_holder_does_not_free_its_lock():
     with EtcdCluster(flags=["--request-timeout", "60s"]) as cluster:
         leader = cluster.store_leader()

@@ -16,6 +16,7 @@ using etcdpb::TxnResponse;
 
 // For a candidate that brings none.
 constexpr int64_t kDefaultLeaseSeconds = 60;
+constexpr const char* kSessionExpired = "mutex: session is expired";
 
 rpc::CallStatus failure(const char* text) { return {rpc::Code::kUnknown, text}; }
 
@@ -81,7 +82,7 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
       self->own_.set_rev(response.succeeded() ? response.header().revision()
                                               : first_key_of(response)->create_revision());
       self->entered_at_ = response.header().revision();
-      self->look_for_predecessor();
+      self->look_for_predecessor(self->entered_at_);
     });
   }
 
@@ -90,15 +91,18 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
     return {call_->context(), call_->exchange(), [self = shared_from_this()](const auto& why) { self->give_up(why); }};
   }
 
-  void look_for_predecessor() {
+  // `woken_at`: the revision of this call's entry, or at which its predecessor left; 0 if that is unknown.
+  void look_for_predecessor(int64_t woken_at) {
     TxnRequest txn = if_created_at(own_.key(), own_.rev());
     etcdpb::RangeRequest& newest = add_oldest(txn, own_.name());
     newest.set_sort_order(etcdpb::RangeRequest::DESCEND);
     newest.set_max_create_revision(own_.rev() - 1);
     newest.set_keys_only(true);
-    client().txn(txn, [self = shared_from_this()](const TxnResponse& response) {
-      // The lease has ended, or an abandoned call of the same client has taken the key along.
-      if (!response.succeeded()) return self->call_->exchange()->is_open() ? self->enter(self->own_.lease()) : void();
+    etcdpb::RangeRequest& own_then = *txn.add_failure()->mutable_request_range();
+    own_then.set_key(own_.key());
+    own_then.set_revision(woken_at);
+    client().txn(txn, [self = shared_from_this(), woken_at](const TxnResponse& response) {
+      if (!response.succeeded()) return self->on_key_lost(woken_at, first_key_of(response) != nullptr);
       if (first_key_of(response) != nullptr) self->predecessor_ = *first_key_of(response);
       if (!self->call_->exchange()->is_open()) return self->give_up(errors::kStopped);
       if (first_key_of(response) == nullptr) return self->win(response);
@@ -106,8 +110,16 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
       watch.set_key(first_key_of(response)->key());
       watch.set_start_revision(response.header().revision() + 1);
       watch.add_filters(etcdpb::WatchCreateRequest::NOPUT);
-      self->client().await_event(watch, [self](int64_t) { self->look_for_predecessor(); });
+      self->client().await_event(watch, [self](int64_t left_at) { self->look_for_predecessor(left_at); });
     });
+  }
+
+  // An abandoned call of the same client may have taken the key out of the queue; then this one enters again. But if
+  // the key has outlived the predecessor, another call may have won and unlocked, and nobody would free a new lock.
+  void on_key_lost(int64_t woken_at, bool had_key_then) {
+    if (!call_->exchange()->is_open()) return;
+    const bool may_have_won = woken_at == 0 || (had_key_then && woken_at != entered_at_);
+    may_have_won ? call_->fail(failure(kSessionExpired)) : enter(own_.lease());
   }
 
   void win(const TxnResponse& last) {
@@ -119,7 +131,7 @@ class Candidate final : public std::enable_shared_from_this<Candidate> {
   // Deletes the key of a client that has left, unless a later call has put it again. A client that is told of an error
   // keeps its place.
   void give_up(const rpc::CallStatus& why) {
-    if (own_.rev() != 0 && why.code == rpc::Code::kNotFound) return call_->fail(failure("mutex: session is expired"));
+    if (own_.rev() != 0 && why.code == rpc::Code::kNotFound) return call_->fail(failure(kSessionExpired));
     if (call_->exchange()->is_open() || own_.rev() == 0) return call_->fail(why);
     // The call that has made the key may have won. So a repeated call deletes it only while another key is before it.
     const bool is_repeated = own_.rev() != entered_at_;
