@@ -319,6 +319,7 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
     waiting_.pop_front();
     convert(context_, *sending_bytes_, std::move(work), [self = shared_from_this()](std::string json) {
       self->json_ = std::move(json);
+      self->share_.set(self->held_bytes_ += self->json_.capacity() - kJsonGrowth * *self->sending_bytes_);
       self->send_from(0);
     });
   }
@@ -335,8 +336,9 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
     }
     connection->timer_.cancel();
     if (method_.answers_stream) connection->end_line();
+    share_.set(held_bytes_ -= json_.capacity());
     std::string().swap(json_);
-    share_.set(held_bytes_ -= kJsonGrowth * *std::exchange(sending_bytes_, std::nullopt));
+    sending_bytes_.reset();
     waiting_.empty() ? go_on() : connection->when_writable([self = shared_from_this()] { self->go_on(); });
   }
 
