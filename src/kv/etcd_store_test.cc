@@ -46,17 +46,16 @@ class EtcdStoreTest : public ::testing::Test {
   etcd::Head head;
 };
 
-TEST_F(EtcdStoreTest, a_revocation_deletes_no_key_that_was_not_judged) {
+TEST_F(EtcdStoreTest, a_revocation_deletes_no_key_outside_the_writable_ranges) {
+  using Ranges = std::vector<etcd::Range>;
   run(etcd::Grant{9, 100});
-  put("judged", 9);
-  const int64_t judged_at = head.revision;
-  put("late", 9);
-  const int64_t judged_again_at = head.revision;
-  EXPECT_EQ(run(etcd::Revoke{9, judged_at}), etcd::Refusal::kOldRules);
-  EXPECT_EQ(head.keys, 2U);
-  put("late", 9);
-  EXPECT_EQ(run(etcd::Revoke{9, judged_again_at}), etcd::Refusal::kNone) << "a new value needs no other right";
-  EXPECT_EQ(head.keys, 0U);
+  for (const char* key : {"b", "d", "f"}) put(key, 9);
+  put("c");
+  for (const Ranges& ranges : {Ranges(), Ranges{{"c", "z"}}, Ranges{{"a", "d"}, {"e", "z"}}, Ranges{{"a", "f"}}})
+    EXPECT_EQ(run(etcd::Revoke{9, ranges}), etcd::Refusal::kForeignKey);
+  EXPECT_EQ(head.keys, 4U);
+  EXPECT_EQ(run(etcd::Revoke{9, Ranges{{"a"}, {"b"}, {"d", etcd::Range::kNoEnd}}}), etcd::Refusal::kNone);
+  EXPECT_EQ(head.keys, 1U);
 }
 
 TEST_F(EtcdStoreTest, a_loaded_store_forgets_the_recoveries_of_its_old_cluster) {

@@ -2,6 +2,7 @@
 import json
 import ssl
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster import BIN, Cluster, free_ports, http, wait_for
 from etcd_api import ALL, Client, EtcdCluster, door_flags, etcdctl, prefix, refusal
@@ -95,6 +96,25 @@ def test_rights_hold_for_transactions_leases_and_watches():
         etcdctl(ports[0], "--user=root:r", "user", "passwd", "ann", "--interactive=false", input="new\n")
         assert refusal(ann.range, key=b"one") == (16, "invalid auth token")
         assert token not in "".join(node.log.read_text() for node in cluster.nodes)
+
+
+def test_a_user_revokes_a_lease_that_gets_more_keys():
+    with EtcdCluster(1) as cluster, ThreadPoolExecutor(1) as pool:
+        root = cluster.client()
+        root.grant(TTL=1000, ID=1)
+        for first in range(0, 30_000, 120):
+            root.txn(success=[{"request_put": {"key": b"app/%d" % i, "lease": 1}} for i in range(first, first + 120)])
+        with_logins(cluster.ports()[0])
+        root.as_user("root", "r")
+
+        def attach():
+            for i in range(100_000):
+                root.put(key=b"app/new/%d" % i, lease=1)
+        writer = pool.submit(refusal, attach)
+        ann = cluster.client().as_user("ann", "a")
+        wait_for("the writer", lambda: ann.range(key=b"app/new/0").count)
+        ann.revoke(ID=1)
+        assert writer.result() == (5, "requested lease not found") and ann.range(**prefix(b"app/")).count == 0
 
 
 def test_a_member_without_a_quorum_answers_what_it_can():

@@ -52,7 +52,7 @@ Samples samples_of_etcd_store() {
   group.machine().read({.what = api::GetRequest{.keys = {&etcd::kStoreKey, 1}, .query = {api::Aspect::kContents}}}, {},
                        rng, group.outcome);
   samples["etcd/contents"] = group.outcome.items.at(0).value;
-  run(etcd::Revoke{9});
+  run(etcd::Revoke{9, {{etcd::Range::all()}}});
   run(etcd::Compact{7, true});
   run(etcd::Jump{true}, {.timeline = 1});
   samples["etcd/freed"] = stored(engine::Family::kData) + stored(engine::Family::kParts);

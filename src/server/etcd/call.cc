@@ -57,7 +57,6 @@ struct Call::LeaseCheck {
 void Call::check_leases(std::vector<int64_t> ids, env::Task then) {
   // One after another, the reads for a stream of renewals would take longer than its leases last.
   constexpr size_t kReadsAtOnce = 64;
-  leases_judged_at_.reset();
   if (ids.empty() || log_in()->is_root()) return then();
   const size_t count = ids.size();
   const auto check = std::make_shared<LeaseCheck>(LeaseCheck{std::move(ids), count, std::move(then)});
@@ -74,7 +73,6 @@ void Call::check_lease_keys(const std::shared_ptr<LeaseCheck>& check, int64_t id
     env::Task then = std::exchange(check->then, nullptr);
     if (then == nullptr || !note(outcome)) return;
     if (!outcome.ok() && outcome.refusal != store::Refusal::kLeaseNotFound) return fail(outcome.status);
-    leases_judged_at_ = std::min(leases_judged_at_.value_or(INT64_MAX), outcome.head.revision);
     const Rights* const rights = log_in();
     const auto is_allowed = [&](const std::string& key) { return rights->allows(Use::kWrite, {key}); };
     if (rights == nullptr || !check_right(std::ranges::all_of(page.keys, is_allowed))) return;

@@ -30,8 +30,6 @@ class Call final : public std::enable_shared_from_this<Call> {
   void deny(rpc::CallStatus why);
   // Runs `then` if the client may write all keys of these leases. REQUIRES: log_in() has succeeded.
   void check_leases(std::vector<int64_t> ids, env::Task then);
-  // The revision at which that has begun; none if the client may write any key.
-  std::optional<int64_t> leases_judged_at() const { return leases_judged_at_; }
 
   // Sends a command whose rights the handler has judged, and calls done(const Outcome&, Answer&).
   template <typename Request>
@@ -98,7 +96,6 @@ class Call final : public std::enable_shared_from_this<Call> {
   ByteShare share_{context_.options.waiting_bytes};
   uint32_t refreshes_ = 0;
   bool is_serializable_ = false;
-  std::optional<int64_t> leases_judged_at_;
   Outcome newest_;
 };
 

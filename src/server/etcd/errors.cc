@@ -50,6 +50,8 @@ rpc::CallStatus status_of(types::etcd::Refusal refusal) {
       return Error{kNotFound, "requested lease not found"};
     case Refusal::kLeaseExists:
       return Error{kFailedPrecondition, "lease already exists"};
+    case Refusal::kForeignKey:
+      return errors::kDenied;
     case Refusal::kTooManyKeys:
       return Error{kInvalidArgument, "a request may delete or compare 1048576 keys; use smaller ranges"};
     case Refusal::kNotEmpty:

@@ -24,14 +24,15 @@ void handle_grant(const CallPtr& call) {
   });
 }
 
+// The store judges the keys, because clients may attach more at any time.
 void handle_revoke(const CallPtr& call) {
   etcdpb::LeaseRequest request;
-  if (!call->parse(request) || call->log_in() == nullptr) return;
-  call->check_leases({request.id()}, [call, id = request.id()] {
-    call->try_ask(store::Revoke{id, call->leases_judged_at()}, [call](const Outcome& outcome, store::Nothing&) {
-      if (outcome.refusal == store::Refusal::kTooManyKeys) return call->fail(errors::kLargeLease);
-      outcome.ok() ? call->answer() : call->fail(outcome.status);
-    });
+  if (!call->parse(request)) return;
+  const Rights* const rights = call->log_in();
+  if (rights == nullptr) return;
+  call->try_ask(store::Revoke{request.id(), rights->writable()}, [call](const Outcome& outcome, store::Nothing&) {
+    if (outcome.refusal == store::Refusal::kTooManyKeys) return call->fail(errors::kLargeLease);
+    outcome.ok() ? call->answer() : call->fail(outcome.status);
   });
 }
 

@@ -79,4 +79,11 @@ bool Rights::allows(Use use, types::etcd::Range range) const {
   return after != allowed.begin() && std::prev(after)->covers(wanted);
 }
 
+std::optional<std::vector<types::etcd::Range>> Rights::writable() const {
+  if (is_root_) return std::nullopt;
+  std::vector<types::etcd::Range> ranges;
+  for (const Interval& each : allowed_[static_cast<size_t>(Use::kWrite)]) ranges.push_back(each.range());
+  return ranges;
+}
+
 }  // namespace flux::server::etcd

@@ -54,6 +54,8 @@ class Rights {
   bool is_root() const { return is_root_; }
   bool has_role(const std::string& role) const { return roles_.contains(role); }
   bool allows(Use use, types::etcd::Range range) const;
+  // The keys that the user may write, ascending; none for root, who may write all. They point into this object.
+  std::optional<std::vector<types::etcd::Range>> writable() const;
 
  private:
   explicit Rights(bool is_root) : is_root_(is_root) {}

@@ -129,15 +129,16 @@ class Run {
 
   Refusal run(const Grant& grant, Nothing&) {
     if (grant.id == 0 || grant.seconds <= 0 || grant.seconds > kLeaseSecondsMax) return Refusal::kMalformed;
-    if (store_->leases().find(grant.id)) return Refusal::kLeaseExists;
-    store_->leases().grant(grant.id, grant.seconds);
+    const std::optional<LeaseInfo> old = store_->leases().find(grant.id);
+    if (old && !head().import) return Refusal::kLeaseExists;
+    old ? store_->leases().renew({grant.id, grant.seconds, old->due}) : store_->leases().grant(grant.id, grant.seconds);
     return changed();
   }
 
   Refusal run(const Revoke& revoke, Nothing&) {
     const std::optional<LeaseInfo> lease = store_->leases().find(revoke.id);
     if (!lease) return Refusal::kLeaseNotFound;
-    if (revoke.judged_at && store_->leases().has_got_keys_after(*lease, *revoke.judged_at)) return Refusal::kOldRules;
+    if (revoke.writable && store_->leases().has_key_outside(*lease, *revoke.writable)) return Refusal::kForeignKey;
     if (!store_->leases().fits_one_revision(*lease)) return Refusal::kTooManyKeys;
     store_->leases().revoke(*lease);
     return changed();

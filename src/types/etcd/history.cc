@@ -109,8 +109,7 @@ void History::record(Moment at, const Event& event) {
   const int64_t old_lease = event.previous ? event.previous->lease : 0;
   if (old_lease == event.lease) return;
   if (old_lease != 0) parts_.erase(Name(Tag::kAttached).lease(old_lease).raw(event.key).bytes());
-  if (event.lease != 0)
-    parts_.put(Name(Tag::kAttached).lease(event.lease).raw(event.key).bytes(), write_fields(at.revision));
+  if (event.lease != 0) parts_.put(Name(Tag::kAttached).lease(event.lease).raw(event.key).bytes(), {});
 }
 
 void History::store(Moment at, const Event& event) {

@@ -61,12 +61,14 @@ void Leases::renew(LeaseInfo lease) {
   store(lease);
 }
 
-bool Leases::has_got_keys_after(const LeaseInfo& lease, int64_t revision) const {
+bool Leases::has_key_outside(const LeaseInfo& lease, const std::vector<Range>& ranges) const {
   const Name all = Name(Tag::kAttached).lease(lease.id);
+  auto range = ranges.begin();
   uint64_t keys = 0;
   bool has = false;
-  parts_.walk(all.bytes(), key_after(all.bytes()), [&](std::string_view, std::string_view attached_at) {
-    has = parts_.decode<int64_t>(attached_at) > revision;
+  parts_.walk(all.bytes(), key_after(all.bytes()), [&](std::string_view name, std::string_view) {
+    while (range != ranges.end() && !range->contains(name.substr(all.bytes().size()))) ++range;
+    has = range == ranges.end();
     return !has && ++keys <= kTouchedKeysMax;
   });
   return has;

@@ -18,7 +18,8 @@ class Leases {
   // REQUIRES: there is no such lease.
   void grant(int64_t id, int64_t seconds);
   void renew(LeaseInfo lease);
-  bool has_got_keys_after(const LeaseInfo& lease, int64_t revision) const;
+  // `ranges` ascend. It looks at no more keys than fit one revision.
+  bool has_key_outside(const LeaseInfo& lease, const std::vector<Range>& ranges) const;
   // Whether revoke() can delete all its keys at once.
   bool fits_one_revision(const LeaseInfo& lease) const;
   // Deletes up to kTouchedKeysMax keys of the lease in one revision, and the lease with its last key. Returns their

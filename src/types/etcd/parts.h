@@ -14,7 +14,7 @@ namespace flux::types::etcd {
 enum class Tag : char {
   kDue = 'D',       // tick, lease
   kEvent = 'E',     // moment -> Event
-  kAttached = 'K',  // lease, key -> the revision that attached it
+  kAttached = 'K',  // lease, key
   kLease = 'L',     // lease -> LeaseInfo
   kOld = 'O',       // escaped key, the moment that ended the state -> State
   kRules = 'R',

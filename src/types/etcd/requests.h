@@ -34,8 +34,9 @@ enum class Refusal : uint8_t {
   kTooManyKeys = 8,
   kNotEmpty = 9,
   kMalformed = 10,
+  kForeignKey = 11,  // see Revoke::writable
 };
-constexpr Refusal last_of(Refusal) { return Refusal::kMalformed; }
+constexpr Refusal last_of(Refusal) { return Refusal::kForeignKey; }
 
 // Every answer is one of these, as a string of types/answer.h.
 struct Reply {
@@ -245,6 +246,7 @@ struct Compact {
   static void fields(auto& self, auto& io) { io(self.revision, self.frees_now); }
 };
 
+// During an import it replaces a lease with the same id.
 struct Grant {
   static constexpr uint16_t kNumber = 311;
   using Answer = Nothing;
@@ -257,9 +259,9 @@ struct Revoke {
   static constexpr uint16_t kNumber = 312;
   using Answer = Nothing;
   int64_t id = 0;
-  // The revision at which the sender has judged the client's rights to the lease's keys. A later key means kOldRules.
-  std::optional<int64_t> judged_at = {};
-  static void fields(auto& self, auto& io) { io(self.id, self.judged_at); }
+  // If set, all keys of the lease must lie in these ascending ranges.
+  std::optional<std::vector<Range>> writable = {};
+  static void fields(auto& self, auto& io) { io(self.id, self.writable); }
 };
 
 // Returns the seconds of each lease, or 0 if it is gone or due.
