@@ -45,7 +45,7 @@ Status EtcdDestination::check(const Result<std::string>& answer) const {
 
 Status EtcdDestination::refresh() { return ask(store::ReadHead()).status(); }
 
-// A call that is repeated meets its own effect, here and in cancel(), add_lease() and end().
+// A call that is repeated meets its own effect, here and in cancel(), drop_empty_lease() and end().
 Status EtcdDestination::begin(uint64_t source, int64_t revision) {
   const store::Import import{.id = target_->connection().entropy() | 1, .source = source};
   import_ = head_.import ? head_.import->id : 0;
@@ -81,9 +81,24 @@ Status EtcdDestination::flush(std::optional<int64_t> through) {
   return check(ask(store::ImportEvents{std::exchange(events_, {}), through}));
 }
 
-Status EtcdDestination::add_lease(int64_t id, int64_t seconds) {
-  const Result<std::string> answer = ask(store::Grant{id, seconds});
-  return answer.ok() && refusal_ == store::Refusal::kLeaseExists ? Status() : check(answer);
+Status EtcdDestination::add_lease(int64_t id, int64_t seconds) { return check(ask(store::Grant{id, seconds})); }
+
+Status EtcdDestination::drop_empty_lease(int64_t id) {
+  const Result<std::string> answer = ask(store::Revoke{.id = id, .writable = std::vector<store::Range>()});
+  const bool is_expected = refusal_ == store::Refusal::kLeaseNotFound || refusal_ == store::Refusal::kForeignKey;
+  return answer.ok() && is_expected ? Status() : check(answer);
+}
+
+Result<std::map<int64_t, int64_t>> EtcdDestination::leases() {
+  std::map<int64_t, int64_t> seconds;
+  for (store::ReadLeases read;;) {
+    const Result<std::string> answer = ask(read);
+    FLUX_RETURN_IF_ERROR(check(answer));
+    FLUX_TRY(const auto page, read_fields<store::ReadLeases::Answer>(*answer, "a page of leases"));
+    if (page.empty()) return seconds;
+    for (const store::LeaseInfo& lease : page) seconds[lease.id] = lease.seconds;
+    read.after = page.back().id;
+  }
 }
 
 Status EtcdDestination::set_rules(std::string_view rules) { return check(ask(store::SetRules{rules})); }

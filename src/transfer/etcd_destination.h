@@ -1,6 +1,8 @@
 // The etcd store into which an import writes. It refuses its clients from begin() until end().
 #pragma once
 
+#include <map>
+
 #include "backup/target.h"
 #include "types/etcd/sending.h"
 
@@ -26,7 +28,12 @@ class EtcdDestination {
   Status add_event(const types::etcd::DatedEvent& event);
   // Sends what was added. The store then has everything up to `through`, if that is set.
   Status flush(std::optional<int64_t> through);
+  // Replaces a lease with the same id.
   Status add_lease(int64_t id, int64_t seconds);
+  // Leaves a lease that has keys, because their deletion would take a revision that the source lacks.
+  Status drop_empty_lease(int64_t id);
+  // The seconds of all leases, by their ids.
+  Result<std::map<int64_t, int64_t>> leases();
   Status set_rules(std::string_view rules);
   Result<types::etcd::KeyPage> keys_from(std::string_view key);
   Status end(const types::etcd::EndImport& end);

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <openssl/sha.h>
 
+#include <algorithm>
 #include <set>
 #include <thread>
 
@@ -154,22 +155,23 @@ class EtcdImport {
     constexpr int kCutOverRounds = 5;
     constexpr Millis kQuietTime{3'000};  // etcd cannot be closed, so only time shows a client that still writes
     for (int round = 0; round < kCutOverRounds; ++round) {
-      FLUX_TRY(const std::vector<etcd::LeaseInfo> leases, source_.leases());
-      FLUX_RETURN_IF_ERROR(add_leases(leases));
+      FLUX_TRY(const std::set<int64_t> copied_leases, copy_leases());
       FLUX_TRY(const etcdpb::ResponseHeader before, source_.header());
       FLUX_RETURN_IF_ERROR(follow_until(before.revision()));
       if (destination_.head().revision < before.revision()) continue;
       const int64_t revision = destination_.head().revision;
-      std::set<int64_t> unknown_leases;
-      const Status same = compare(revision, unknown_leases);
+      std::set<int64_t> leases_of_keys;
+      const Status same = compare(revision, leases_of_keys);
       std::this_thread::sleep_for(kQuietTime);
       FLUX_TRY(const server::etcd::Rules rules, source_.rules());
+      FLUX_TRY(const std::set<int64_t> living_leases, source_.lease_ids());
+      FLUX_RETURN_IF_ERROR(drop_ended_leases(copied_leases, living_leases));
       // Nothing that takes long may follow this last look.
       FLUX_TRY(const etcdpb::ResponseHeader after, source_.header());
-      for (const etcd::LeaseInfo& lease : leases) unknown_leases.erase(lease.id);
       if (after.revision() != revision) continue;
       FLUX_RETURN_IF_ERROR(same);
-      if (unknown_leases.empty()) return open(revision, rules);
+      if (std::ranges::includes(copied_leases, living_leases) && std::ranges::includes(living_leases, leases_of_keys))
+        return open(revision, rules);
     }
     return {ErrorCode::kPrecondition,
             "the source still changes; stop its clients, and run this command again. The store stays closed"};
@@ -189,10 +191,23 @@ class EtcdImport {
     return comparison.end();
   }
 
-  // A lease that ends at the source after this stays without keys, until its time is over.
-  Status add_leases(const std::vector<etcd::LeaseInfo>& leases) {
+  // Returns the leases that the copy has then, also from earlier rounds and runs.
+  Result<std::set<int64_t>> copy_leases() {
+    FLUX_TRY(const std::vector<etcd::LeaseInfo> leases, source_.leases());
+    FLUX_TRY(auto seconds, destination_.leases());
     for (const etcd::LeaseInfo& lease : leases) {
-      if (added_leases_.insert(lease.id).second) FLUX_RETURN_IF_ERROR(destination_.add_lease(lease.id, lease.seconds));
+      if (std::exchange(seconds[lease.id], lease.seconds) != lease.seconds)
+        FLUX_RETURN_IF_ERROR(destination_.add_lease(lease.id, lease.seconds));
+    }
+    std::set<int64_t> ids;
+    for (const auto& each : seconds) ids.insert(each.first);
+    return ids;
+  }
+
+  // The holder of such a lease could renew it in the copy, and would never learn that its keys are gone.
+  Status drop_ended_leases(const std::set<int64_t>& copied, const std::set<int64_t>& living) {
+    for (const int64_t id : copied) {
+      if (!living.contains(id)) FLUX_RETURN_IF_ERROR(destination_.drop_empty_lease(id));
     }
     return {};
   }
@@ -219,7 +234,6 @@ class EtcdImport {
   EtcdSource& source_;
   EtcdDestination& destination_;
   int64_t received_ = 0;  // this program has sent all events up to this revision
-  std::set<int64_t> added_leases_;
 };
 
 // Returns the sections of a file, if its checksum is right.

@@ -114,14 +114,21 @@ Status EtcdSource::list(int64_t revision, absl::FunctionRef<Status(const etcdpb:
   }
 }
 
-Result<std::vector<types::etcd::LeaseInfo>> EtcdSource::leases() {
+Result<std::set<int64_t>> EtcdSource::lease_ids() {
   FLUX_TRY(const auto all, call<etcdpb::LeaseLeasesResponse>("Lease/LeaseLeases", etcdpb::EmptyRequest()));
+  std::set<int64_t> ids;
+  for (const etcdpb::LeaseStatus& each : all.leases()) ids.insert(each.id());
+  return ids;
+}
+
+Result<std::vector<types::etcd::LeaseInfo>> EtcdSource::leases() {
+  FLUX_TRY(const std::set<int64_t> ids, lease_ids());
   std::vector<types::etcd::LeaseInfo> leases;
-  for (const etcdpb::LeaseStatus& each : all.leases()) {
+  for (const int64_t id : ids) {
     etcdpb::LeaseTimeToLiveRequest request;
-    request.set_id(each.id());
+    request.set_id(id);
     FLUX_TRY(const auto lease, call<etcdpb::LeaseTimeToLiveResponse>("Lease/LeaseTimeToLive", request));
-    if (lease.grantedttl() > 0) leases.push_back({.id = each.id(), .seconds = lease.grantedttl()});
+    if (lease.grantedttl() > 0) leases.push_back({.id = id, .seconds = lease.grantedttl()});
   }
   return leases;
 }

@@ -23,6 +23,8 @@ class EtcdSource {
   Result<etcdpb::ResponseHeader> header();
   // Calls `take` with all keys of a revision, in pages. kDataLoss: the revision is compacted.
   Status list(int64_t revision, absl::FunctionRef<Status(const etcdpb::RangeResponse&)> take);
+  Result<std::set<int64_t>> lease_ids();
+  // Takes a call for each lease.
   Result<std::vector<types::etcd::LeaseInfo>> leases();
   // etcd reveals no passwords, so only the user of this source has one.
   Result<server::etcd::Rules> rules();

@@ -187,6 +187,31 @@ def test_a_cut_over_fails_while_etcd_has_a_writer():
         assert findings(cluster).count("etcd_store_importing") == 1
 
 
+def test_a_cut_over_keeps_no_lease_that_has_ended_meanwhile():
+    with Etcd() as etcd, EtcdCluster(1) as cluster:
+        source = Client(etcd.port)
+        for lease in (1, 2, 3, 4):
+            source.grant(TTL=100, ID=lease)
+        source.lock(name=b"lost", lease=1)
+        source.lock(name=b"kept", lease=4)
+
+        def cut_over():
+            return subprocess.Popen([BIN / "fluxctl", "--endpoints", f"127.0.0.1:{cluster.nodes[0].http}", "import",
+                                     "--follow", f"etcd://{etcd.address}", "--cut-over"], stdout=subprocess.DEVNULL)
+        with cut_over() as interrupted:
+            status = ("-o", "json", "etcd", "status")
+            wait_for("the leases", lambda: json.loads(cluster.ctl(*status))["stores"][0]["leases"] == 4, 60)
+            interrupted.kill()
+        for lease in (1, 2, 3):
+            source.revoke(ID=lease)
+        revision = source.put(key=b"again", lease=source.grant(TTL=1000, ID=3).ID).header.revision
+        with cut_over() as importer:
+            assert importer.wait(60) == 0
+        copy = cluster.client()
+        assert {each.ID: copy.time_to_live(ID=each.ID).grantedTTL for each in copy.leases().leases} == {3: 1000, 4: 100}
+        assert copy.everything() == source.everything() and copy.revision() == revision
+
+
 def test_a_cut_over_fails_if_the_copy_has_keys_that_the_source_lacks():
     with Etcd() as etcd, EtcdCluster(1) as cluster:
         source, command = Client(etcd.port), ["import", "--follow", f"etcd://{etcd.address}"]
