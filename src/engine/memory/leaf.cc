@@ -126,7 +126,7 @@ void Leaf::write_record(size_t place, std::string_view key, std::string_view val
   if (out_of_line) {
     Blob* const blob = Blob::make(value, *meter_);
     std::memcpy(at, &blob, sizeof(blob));
-  } else {
+  } else if (!value.empty()) {  // an empty view may be null
     std::memcpy(at, value.data(), value.size());
   }
 }
