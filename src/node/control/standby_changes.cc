@@ -20,10 +20,12 @@ raft::NodeSet caught_up(const raft::Core& leader, MonoTime now) {
 }
 
 // A standby that no longer belongs to the group counts until those that replace it do, so that the group never has
-// fewer.
-bool awaits_standby(const raft::CommitRule& rule, const std::set<NodeId>& standbys, const ClusterState& cluster_state) {
-  return std::ranges::any_of(
-      standbys, [&](NodeId node) { return !rule.standbys.contains(node) && !cluster_state.silent.contains(node); });
+// fewer. One that a failover has left as a voter is not awaited: the plan that relieves it may wait for this removal.
+bool awaits_standby(const raft::Membership& membership, const raft::CommitRule& rule, const std::set<NodeId>& standbys,
+                    const ClusterState& cluster_state) {
+  return std::ranges::any_of(standbys, [&](NodeId node) {
+    return !rule.standbys.contains(node) && !membership.is_voter(node) && !cluster_state.silent.contains(node);
+  });
 }
 
 // A standby counts from when it has caught up. Silence does not end that, or the mode would degrade by itself.
@@ -39,7 +41,7 @@ std::optional<raft::CommitRule> next_rule(const raft::Core& leader, GroupId grou
   next.revision = topology.mode_revision;
   // A silent standby must not block a stricter mode before that has begun.
   const bool keeps_silent = !next.binds() || (next.mode == present.mode && present.binds());
-  const bool keeps_former = awaits_standby(next, standbys, cluster_state);
+  const bool keeps_former = awaits_standby(leader.membership(), next, standbys, cluster_state);
   for (const NodeId node : present.standbys) {
     const bool is_former = !standbys.contains(node);
     if (keeps_silent && (!is_former || (keeps_former && topology.role_of(node) == api::NodeRole::kStandby))) {
