@@ -6,6 +6,7 @@ import hashlib
 import http.client as http_client
 import json
 import os
+import re
 import subprocess
 
 import redis
@@ -197,6 +198,27 @@ def test_a_node_says_that_it_is_not_in_the_cluster_that_it_names():
         wait_for("readiness", joined.start().ready)
         wait_for("the finding", lambda: "The settings of n2 name a node of another cluster" in other.ctl("doctor"))
         assert f"at 127.0.0.1:{node.peer}. Each node stays" in other.ctl("status", through=[joined])
+
+
+def test_a_stray_node_that_follows_its_advice_joins_with_its_keys():
+    with Cluster(1) as alone, Cluster(1) as other:
+        node, saved = alone.nodes[0], str(alone.dir / "saved.rdb")
+        node.kill()
+        node.name, node.data = "n2", alone.dir / "n2"
+        wait_for("readiness", node.start().ready)
+        redis.Redis(port=node.resp).set("stray", "kept")
+        node.kill()
+        node.extra = ["--join", f"127.0.0.1:{other.nodes[0].peer}"]
+        wait_for("readiness", node.start().ready)
+        advice = wait_for("the advice", lambda: re.search(r"'fluxctl (\w+)'.* and '(--[^']+)'", node.log.read_text()))
+        alone.ctl(advice[1], saved)
+        node.kill()
+        node.data, node.extra = alone.dir / "empty", node.extra + advice[2].split()
+        wait_for("readiness", node.start().ready)
+        other.ctl("import", saved)
+        assert re.search(r"n2 .*voter", other.ctl("node", "list"))
+        assert redis.Redis(port=node.resp).get("stray") == redis.Redis(port=other.nodes[0].resp).get("stray") == b"kept"
+        assert "another cluster" not in other.ctl("doctor")
 
 
 def test_a_single_backup_leaves_the_repository_to_its_agent():
