@@ -42,9 +42,9 @@ def wait_healthy(guest):
     guest.wait("docker ps --format '{{.Names}} {{.Status}}'", lambda output: output.count("(healthy)") == 9, 1800)
 
 
-def follow_a_write(guest, value):
+def follow_a_write(guest, value, log="docker logs -f"):
     assert json.loads(guest.run(PAGE.command("curl -X POST").replace("world", value))) == {"success": True}
-    guest.wait(PAGE.command("docker logs").replace(" -f", ""), lambda output: f'"value":"{value}"' in output)
+    guest.wait(PAGE.command(log).replace(" -f", ""), lambda output: f'"value":"{value}"' in output)
     screen = guest.run(at_terminal(PAGE.command("cat /passwords").replace("SERVICE", "mysql")))
     password = re.search("[0-9a-f]{32}", screen)[0]
     typing = f"timeout 300 sh -c 'until grep -qs password: /run/screen; do sleep 1; done'; echo {password}"
@@ -82,7 +82,7 @@ def cut_the_power(guest):
     kept = guest.wait(f"{REDIS} incrby counter 0", str.isdigit, 1800)  # before a `docker` command could start Docker
     assert int(kept) >= last, (kept, last)
     wait_healthy(guest)
-    follow_a_write(guest, "rebooted")
+    follow_a_write(guest, "rebooted", "docker logs --tail")
 
 
 def kill_a_node(guest):
