@@ -162,9 +162,9 @@ def test_the_owner_of_a_data_directory_resets_a_password():
         wait_for("all nodes", lambda: all(refused(each.resp, "default", "forgotten") for each in cluster.nodes))
         audit = cluster.ctl("--password-file", new, "audit")
         assert "the owner of the data directory" in audit and "resetpass" in audit
-        redis.Redis(port=node.resp, password="brand-new").execute_command("ACL SETUSER ann off >old ~* +get")
-        fluxkv(*reset, "--user", "ann")
-        assert not refused(node.resp, "ann", "brand-new") and refused(node.resp, "ann", "old")
+        redis.Redis(port=node.resp, password="brand-new").execute_command("ACL SETUSER app:ann off >old ~* +get")
+        fluxkv(*reset, "--user", "app:ann")
+        assert not refused(node.resp, "app:ann", "brand-new") and refused(node.resp, "app:ann", "old")
         assert not any(secret in audit + node.log.read_text() for secret in ("brand-new", "scrypt:"))
 
         # A request counts only while its command waits for it.
