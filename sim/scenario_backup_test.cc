@@ -305,8 +305,9 @@ TEST_F(ScenarioBackup, B12_rebuilt_cluster_with_the_same_id) {
   put("new", "1");
   ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
   EXPECT_NE(inventory().progress.timeline, old);
-  EXPECT_EQ(restored(), site->values());
+  EXPECT_EQ(restored(now()), site->values());
   Site fresh(333, 1, with(1, 1, 1));
+  EXPECT_EQ(restore(fresh, {}).status().code(), ErrorCode::kPrecondition);
   ASSERT_TRUE(restore(fresh, {.timeline = old}).ok());
   EXPECT_EQ(fresh.values(), (std::map<std::string, std::string>{{"default/old", "1"}}));
 }
@@ -324,6 +325,61 @@ TEST_F(ScenarioBackup, new_cluster_whose_agent_runs_gets_the_backup_of_the_old_o
   ASSERT_TRUE(run(*agent, Millis(1'000)).ok());
   EXPECT_EQ(inventory().history.spans.size(), 3U);
   EXPECT_EQ(restored(), site->values());
+}
+
+TEST_F(ScenarioBackup, last_cut_of_another_cluster_outlives_a_prune_that_is_killed_at_every_step) {
+  start();
+  const auto follow = [this](const std::string& key) {
+    const auto agent = make_agent({.is_continuous = true, .interval = Millis(100), .base_every = Millis(1'000)});
+    for (int i = 0; i < 8; ++i) put(key, std::to_string(i)), ASSERT_TRUE(run(*agent, Millis(400)).ok());
+  };
+  follow("old");
+  const api::TimelineId old = inventory().progress.timeline;
+  const backup::LinkNumber last = inventory().progress.span.last.link;
+  start(with(2, 3, 4), 332);
+  site->nodes.pass(Millis(10'000));
+  follow("new");
+  const size_t objects = store->objects.size();
+  for (bool is_done = false; !is_done;) {
+    store->fate = [left = 3](const std::string&) mutable {
+      return left-- > 0 ? StoreFate::kDone : StoreFate::kRefused;
+    };
+    is_done = backup::prune(*repository, backup::plan_prune(*repository, now(), Millis(500)).value()).ok();
+    ASSERT_EQ(backup::find_cut(*repository, inventory(), std::nullopt, old).value().link, last);
+    ASSERT_EQ(values_at({.cut = last}).at("old"), "7");
+  }
+  EXPECT_LT(store->objects.size(), objects / 2);
+  const WallMillis pruned(inventory().start.cut.time.value() - 1);
+  EXPECT_NE(backup::find_cut(*repository, inventory(), pruned, std::nullopt).status().message().find("gap"),
+            std::string::npos);
+  expect_sound();
+}
+
+TEST_F(ScenarioBackup, a_backup_that_looks_fresh_can_be_restored_whichever_object_is_lost) {
+  start();
+  put_many("k", 100);
+  const auto agent = make_agent(kFollowing);
+  Rng rng(1);
+  for (int round = 0; round < 12; ++round) {
+    put("round", std::to_string(round));
+    ASSERT_EQ(run(*agent, Millis(500)).to_string(), "ok");
+    const auto from = store->objects.lower_bound(round % 3 == 0 ? "base/" : round % 3 == 1 ? "config" : "log/");
+    const auto until = store->objects.lower_bound(round % 3 == 0 ? "config" : round % 3 == 1 ? "log/" : "m");
+    const auto newest = std::min<uint64_t>(3, static_cast<uint64_t>(std::distance(from, until)));
+    store->objects.erase(std::prev(until, static_cast<ptrdiff_t>(1 + rng.below(newest))));
+    ASSERT_EQ(run(*agent, Millis(15'000)).to_string(), "ok");
+    EXPECT_GE(site->nodes.cluster_state(0)->upkeep->backups.begin()->second.complete_at + 12'000, now());
+    ASSERT_EQ(restored(), site->values()) << round;
+  }
+}
+
+TEST_F(ScenarioBackup, an_agent_that_stops_without_its_repository_says_so) {
+  start();
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  put("k", "v");
+  store->fate = [](const std::string&) { return StoreFate::kRefused; };
+  EXPECT_EQ(agent->stop().code(), ErrorCode::kUnavailable);
 }
 
 TEST_F(ScenarioBackup, disks_that_were_rolled_back_get_new_bases) {

@@ -200,6 +200,11 @@ TEST_F(ScenarioRestore, timeline_of_an_empty_cluster_hides_no_keys) {
   put("new", "v");
   create();
   prune_all();
+  Site other(348, 1, with(1, 1, 1));
+  EXPECT_NE(restore(other, {}).status().message().find("--timeline"), std::string::npos);
+  EXPECT_EQ(restore(other, {.timeline = wanted}).value().stored, 1U);
+  ASSERT_TRUE(
+      backup::prune(*repository, backup::plan_prune(*repository, now() + 10, Millis(1), {wanted}).value()).ok());
   EXPECT_EQ(inventory().history.spans.size(), 1U);
 }
 

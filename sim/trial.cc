@@ -61,6 +61,7 @@ class Trial {
     for (const auto& actor : actors_) actor->begin(Actor::Phase::kWork);
     faults_.start();
     pass(Micros(options_.seconds * 800'000));
+    if (!failed() && has(Feature::kDoctor)) act_on_a_claim();
     faults_.stop();
     if (failed() || (has(Feature::kDisaster) && !faults_.hands().busy() && !strike())) return outcome();
     make_peace();
@@ -119,6 +120,13 @@ class Trial {
   void await(const Actor& actor) {
     if (!actor.is_idle() && !run(kActorPhase, [&] { return actor.is_idle(); }))
       cluster_.report("a client or an operator still waits: " + describe());
+  }
+
+  void act_on_a_claim() {
+    faults_.freeze(minority_.fork());
+    add_stopper(stage_, minority_.fork(), actors_);
+    actors_.back()->begin(Actor::Phase::kPrepare);
+    await(*actors_.back());
   }
 
   // Returns whether the cluster serves afterwards.
@@ -449,7 +457,7 @@ class Trial {
   Faults faults_;
   FeedWatcher watcher_;
   Stage stage_;
-  const Actors actors_;
+  Actors actors_;
   uint64_t steps_ = 0;
   bool undecided_ = false;
   bool in_vain_ = false;

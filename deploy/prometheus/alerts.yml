@@ -96,6 +96,13 @@ groups:
         annotations:
           summary: The continuous backup is more than five minutes behind. Read the log of its agent.
 
+      - alert: FluxKVBackupIncomplete
+        expr: min(fluxkv_backup_incomplete) > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: Nothing can be restored from the repository of an agent. Read the log of that agent.
+
       - alert: FluxKVBackupOld
         expr: min(fluxkv_backup_age_seconds and fluxkv_backup_continuous == 0) > 26 * 3600
         labels: {severity: warning}

@@ -61,11 +61,9 @@ class CommandClient final : public Actor {
     for (int i = 0; i < kRequestsInPeace; ++i) insist_on_answer(draw_request());
   }
 
-  // A newer command awaits the end of an upgrade. A new database needs more voters than a topology may have left.
+  // A newer command awaits the end of an upgrade.
   bool is_refused_by_rule(const RespReply& reply) const {
-    const auto says = [&](std::string_view words) { return reply.text.find(words) != std::string::npos; };
-    return (stage_.features.has(Feature::kUpgrade) && says("needs cluster version")) ||
-           (stage_.features.has(Feature::kStandbys) && says("does not exist yet"));
+    return stage_.features.has(Feature::kUpgrade) && reply.text.find("needs cluster version") != std::string::npos;
   }
 
   // A full node may refuse for good.

@@ -116,16 +116,7 @@ class EtcdRecorder final : public EtcdClient {
     if (note(all->header().revision(), known)) report("etcd: the revision has not jumped after a disaster");
   }
 
-  // After a switchover to few standbys, no keyspace can be made until an operator lowers the replication.
-  bool can_have_store() const {
-    const node::ClusterStatePtr known = cluster_.cluster_state(cluster_.members().front());
-    const ctrl::Config& config = *known->config;
-    if (known->version < kVersion3) return false;
-    const uint32_t replication = config.keyspace(api::kDefaultKeyspaceId)->replication;
-    return config.keyspace(kEtcdKeyspace) != nullptr || std::ranges::any_of(config.groups, [&](const auto& each) {
-             return each.second.voters.size() >= replication;
-           });
-  }
+  bool can_have_store() const { return cluster_.cluster_state(cluster_.members().front())->version >= kVersion3; }
 
   void audit() override {
     if (is_cancelled() || !can_have_store()) return;

@@ -194,7 +194,7 @@ struct DigestKeys {
 };
 struct KeyDigest {
   ValueType type = ValueType::kString;
-  std::optional<uint32_t> crc;  // none, and no type, if the value is too large for a read
+  std::optional<uint32_t> crc;  // none, and no type, if the node could not read all of the value
   static void fields(auto& self, auto& io) { io(from_zero(self.type), self.crc); }
   bool operator==(const KeyDigest&) const = default;
 };
@@ -211,6 +211,21 @@ inline KeyDigest digest_of_contents(ValueType type, std::string_view contents) {
     sum += static_cast<uint32_t>(Rng(crc).next());
   }
   return {type, sum};
+}
+// For a value that is too large for one read: takes its pieces in order, wherever they are cut. So it leaves out the
+// deadlines of fields, which each piece of a hash lists at its end.
+inline void add_piece(KeyDigest& digest, ValueType type, std::string_view contents) {
+  if (type == ValueType::kHash) {
+    size_t after_pairs = contents.size();
+    for (Decoder elements(contents); elements.ok() && !elements.done();) {
+      elements.bytes();
+      if (!elements.done()) elements.bytes(), after_pairs = elements.remaining();
+    }
+    contents.remove_suffix(after_pairs);
+  }
+  const uint32_t before = digest.crc.value_or(0);
+  const bool has_order = type != ValueType::kSet && type != ValueType::kHash;
+  digest = {type, has_order ? crc32c(contents, before) : before + digest_of_contents(type, contents).crc.value_or(0)};
 }
 using KeyDigests = std::vector<std::optional<KeyDigest>>;
 

@@ -20,6 +20,9 @@ constexpr Micros kMakeRoomEvery = Millis(10'000);
 // Entries of a cut that are not committed after this time probably never will be.
 constexpr Micros kCommitWaitMax = Millis(1'000);
 constexpr Micros kLastCutWaitMax = Millis(3'000);
+// The agent rereads its repository after so many intervals, within these bounds.
+constexpr int kCutsBetweenLooks = 10;
+constexpr Micros kLookEveryMin = Millis(1'000), kLookEveryMax = Millis(60'000);
 constexpr uint32_t kAbandonedBasesMax = 10;
 // About as fast as a restore loads a base.
 constexpr uint64_t kLoadedBytesInMicro = 20;
@@ -31,7 +34,7 @@ Result<std::unique_ptr<Agent>> Agent::start(Connection& connection, const Reposi
   FLUX_TRY(Inventory inventory, read_inventory(repository));
   if (!inventory.damage.empty()) log::error("{} -> taking new bases", inventory.damage.front().message());
   const LinkNumber newest_cut = inventory.progress.span.last.link;
-  const Result<api::Cut> cut = inventory.progress.is_in_span ? read_cut(repository, newest_cut) : api::Cut();
+  const Result<api::Cut> cut = newest_cut != LinkNumber() ? read_cut(repository, newest_cut) : api::Cut();
   if (!cut.ok() && !is_damage(cut.status())) return cut.status();
   ChainWriter chain(repository, std::move(inventory), groups_of(cut.ok() ? *cut : api::Cut()));
   return std::unique_ptr<Agent>(new Agent(connection, repository, options, std::move(chain)));
@@ -80,6 +83,7 @@ Result<Micros> Agent::bear(Status failure, MonoTime since) {
 }
 
 Result<Micros> Agent::work() {
+  if (options_.is_continuous && connection_.now() >= next_look_at_) FLUX_RETURN_IF_ERROR(mend_repository());
   FLUX_RETURN_IF_ERROR(chain_.retry());
   if (const MonoTime began = connection_.now(); began >= next_cut_at_) {
     FLUX_RETURN_IF_ERROR(follow());
@@ -95,6 +99,10 @@ Result<Micros> Agent::work() {
   is_done_ = is_complete;
   if (is_done_) return Micros(0);
   prune_if_due();
+  return copy_bases();
+}
+
+Result<Micros> Agent::copy_bases() {
   if (const std::optional<api::GroupLife> life = next_to_copy()) FLUX_RETURN_IF_ERROR(open_base(*life));
   close_unwanted_bases();
   if (!chain_.progress().copying.empty()) {
@@ -105,21 +113,55 @@ Result<Micros> Agent::work() {
   return std::max(Micros(0), std::min(next_cut_at_, next_report_at_) - connection_.now());
 }
 
-Status Agent::stop() {
-  FLUX_RETURN_IF_ERROR(chain_.retry());
-  if (cut_.last.empty()) return {};
-  Status followed = follow();
-  // The node that the agent asked last may be gone, or a group may be electing its leader.
-  for (const MonoTime end = connection_.now() + kLastCutWaitMax;
-       may_pass(followed.code()) && connection_.now() < end;) {
-    connection_.sleep(kRetryPause);
-    FLUX_RETURN_IF_ERROR(chain_.retry());
-    followed = follow();
+Status Agent::mend_repository() {
+  constexpr std::string_view kAdvice = "no rule of expiry and no other program may delete objects there";
+  if (const Status config = repository_.check_config(); !config.ok()) {
+    if (!is_damage(config)) return config;
+    // The cluster raises the alarm, also if this agent ends.
+    if (!std::exchange(lacks_config_, true) || connection_.now() >= next_report_at_) std::ignore = report();
+    FLUX_RETURN_IF_ERROR(repository_.put_config_back());
+    log::error("{} -> stored it again; {}", config.message(), kAdvice);
   }
+  if (std::exchange(lacks_config_, false)) next_report_at_ = {};
   FLUX_RETURN_IF_ERROR(chain_.retry());
-  // Also without a new cut, the link says until when nothing has changed.
-  FLUX_RETURN_IF_ERROR(chain_.write());
-  return followed.ok() ? report() : followed;
+  if (chain_.complete_at() != WallMillis()) {
+    const Status found = watch_.look(chain_.bases_of_cut(), newest_cut().link);
+    if (!found.ok() && !is_damage(found)) return found;
+    if (!found.ok()) {
+      FLUX_TRY(const std::vector<std::string> pieces, repository_.store().list("base/", ""));
+      log::error("{}, so the newest cut cannot be restored -> taking new bases; {}", found.message(), kAdvice);
+      chain_.start_after(pieces.empty() ? ChainWriter::Loss::kAllBases : ChainWriter::Loss::kSomeObjects);
+      next_report_at_ = {};
+    }
+  }
+  next_look_at_ = connection_.now() + std::clamp(kCutsBetweenLooks * options_.interval, kLookEveryMin, kLookEveryMax);
+  return {};
+}
+
+Status Agent::stop() {
+  FLUX_RETURN_IF_ERROR(mend_repository());
+  const uint64_t cuts_before = complete_cuts_;
+  Status failure;
+  // The node that the agent asked last may be gone, a group may be electing its leader, or one may be new.
+  for (const MonoTime end = connection_.now() + kLastCutWaitMax; complete_cuts_ == cuts_before;) {
+    failure = follow();
+    if (failure.ok() && complete_cuts_ == cuts_before) failure = copy_bases().status();
+    if (!failure.ok() && !may_pass(failure.code())) return failure;
+    FLUX_RETURN_IF_ERROR(chain_.retry());
+    if (connection_.now() >= end) break;
+    connection_.sleep(failure.ok() ? Millis(1) : kRetryPause);
+  }
+  if (!cut_.last.empty()) {
+    // Also without a new cut, the link says until when nothing has changed.
+    FLUX_RETURN_IF_ERROR(chain_.write());
+    if (complete_cuts_ == cuts_before && (failure.ok() || !chain_.progress().is_in_span))
+      return {ErrorCode::kPrecondition, "the snapshots are not complete; the next agent goes on with them"};
+  }
+  if (failure.ok()) failure = report();
+  if (!failure.ok())
+    log::warn("{} -> {}", failure.message(),
+              complete_cuts_ == cuts_before ? "there is no last cut" : "the cluster does not know of the last cut");
+  return {};
 }
 
 Status Agent::follow() {
@@ -144,7 +186,7 @@ Status Agent::follow() {
   if (is_new) FLUX_RETURN_IF_ERROR(chain_.write());
   if (copies_.empty() && std::exchange(has_warned_, false)) log::info("the backup goes on");
   const bool begins_span = is_new && newest_cut() == chain_.progress().span.first;
-  if (std::exchange(has_stored_cut_, true) && !begins_span) return {};
+  if (complete_cuts_++ > 0 && !begins_span) return {};
   next_report_at_ = {};
   if (options_.is_continuous) log::info("the backup is complete at {} -> following", date_time_text(cut_.time));
   return {};
@@ -183,7 +225,7 @@ Result<bool> Agent::follow_group(api::GroupLife life, EntryId last) {
     const uint64_t bytes = entries->size();
     FLUX_TRY(const size_t count, chain_.add_entries(life, std::move(entries).value()));
     if (chain_.gathered_bytes() >= kLinkBytes) FLUX_RETURN_IF_ERROR(chain_.write());
-    if (connection_.now() >= next_report_at_ + kReportEvery && has_stored_cut_) FLUX_RETURN_IF_ERROR(report());
+    if (connection_.now() >= next_report_at_ + kReportEvery && complete_cuts_ > 0) FLUX_RETURN_IF_ERROR(report());
     if (count > 0 && is_gap_better_than_log(bytes / count * (last.index.value() - tail.last.index.value()))) {
       log::warn("the repository has no room for the log that it lacks -> leaving a gap, and taking new bases");
       chain_.start_over(cut_.timeline);
@@ -299,9 +341,11 @@ void Agent::show_progress(uint64_t bytes) {
 
 Status Agent::report() {
   const Progress& progress = chain_.progress();
+  // The cuts of another timeline may be those of another cluster.
+  const bool has_cut = !lacks_config_ && progress.span.timeline == progress.timeline;
   api::BackupReport report{.place = repository_.store().shown().substr(0, ctrl::kReasonBytesMax),
                            .timeline = progress.timeline,
-                           .complete_at = chain_.complete_at(),
+                           .complete_at = has_cut ? chain_.complete_at() : WallMillis(),
                            .is_continuous = options_.is_continuous};
   for (const auto& [life, tail] : progress.tails) {
     if (!options_.is_continuous && progress.is_in_span) break;
@@ -318,7 +362,8 @@ Status Agent::report() {
 
 void Agent::prune_if_due() {
   if (pruning_.valid() && pruning_.wait_for(Micros(0)) != std::future_status::timeout) end_pruning();
-  if (options_.keep == Micros(0) || !has_stored_cut_ || pruning_.valid() || connection_.now() < next_prune_at_) return;
+  if (options_.keep == Micros(0) || complete_cuts_ == 0 || pruning_.valid() || connection_.now() < next_prune_at_)
+    return;
   next_prune_at_ = connection_.now() + std::min<Micros>(options_.keep / 4, std::chrono::hours(1));
   begin_pruning(chain_.complete_at());
 }

@@ -10,6 +10,7 @@
 #include "backup/chain_writer.h"
 #include "backup/meter.h"
 #include "backup/replay_times.h"
+#include "backup/repository_watch.h"
 
 namespace flux::backup {
 
@@ -37,7 +38,8 @@ class Agent {
   // outlives a store that is full or refuses it.
   Result<Micros> step();
   bool is_done() const { return is_done_; }
-  // Stores what has changed since the last cut, if that is possible within a few seconds.
+  // Stores a last cut within a few seconds. It only warns if the cluster is away: when a machine shuts down, its node
+  // often ends first.
   Status stop();
 
   // Returns the link and the time of the newest stored cut.
@@ -50,7 +52,9 @@ class Agent {
   Agent(Connection& connection, const Repository& repository, const AgentOptions& options, ChainWriter chain);
 
   Result<Micros> work();
+  Status mend_repository();
   Status follow();
+  Result<Micros> copy_bases();
   void adopt_groups(const api::Cut& cut);
   // Returns whether the tail of the group has become this entry.
   Result<bool> follow_group(api::GroupLife life, EntryId last);
@@ -83,7 +87,7 @@ class Agent {
   api::Cut cut_;  // the newest one, stored or not
   MonoTime next_cut_at_;
   bool is_done_ = false;
-  bool has_stored_cut_ = false;
+  uint64_t complete_cuts_ = 0;  // also those that were not worth a link
 
   struct Copy {
     NodeId node;
@@ -96,6 +100,9 @@ class Agent {
   std::optional<Meter> meter_;
   uint64_t round_bytes_ = 0;  // of the bases that were finished since meter_ began
 
+  RepositoryWatch watch_{repository_};
+  MonoTime next_look_at_;
+  bool lacks_config_ = false;
   MonoTime next_report_at_;
   MonoTime next_prune_at_;
   MonoTime next_room_at_;

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <ranges>
 
 #include "backup/flushes.h"
 #include "backup/moment.h"
@@ -54,6 +55,23 @@ void ChainWriter::start_over(api::TimelineId timeline) {
   progress.tails.clear();
   progress.copying.clear();
   stored_tails_.clear();
+}
+
+void ChainWriter::start_after(Loss loss) {
+  start_over(next_.progress.timeline);
+  complete_at_ = {};
+  has_new_history_ = true;  // the link with the last one may be lost
+  if (loss == Loss::kAllBases) history_ = {}, next_.progress.span = {};
+  next_.progress.has_gap = loss != Loss::kAllBases;
+}
+
+std::vector<Base> ChainWriter::bases_of_cut() const {
+  std::vector<Base> bases;
+  std::set<api::GroupLife> wanted = cut_groups_;
+  for (const Base& base : history_.bases | std::views::reverse) {
+    if (base.finished <= next_.progress.span.last.link && wanted.erase(base.life) > 0) bases.push_back(base);
+  }
+  return bases;
 }
 
 void ChainWriter::forget(api::GroupLife life) {

@@ -18,11 +18,16 @@ class ChainWriter {
   const std::map<api::GroupLife, Tail>& stored_tails() const { return stored_tails_; }
   // The repository has every write before this time. 0: it has no cut.
   WallMillis complete_at() const { return complete_at_; }
+  // Those that the newest cut needs.
+  std::vector<Base> bases_of_cut() const;
   size_t gathered_bytes() const { return gathered_bytes_; }
 
   // --- These change the next link. REQUIRES: the last call of write() or retry() has succeeded.
   // Every group needs a new base, and the next cut begins a span.
   void start_over(api::TimelineId timeline);
+  // The same after the store has lost objects, so that no cut counts until the next one.
+  enum class Loss : uint8_t { kSomeObjects, kAllBases };
+  void start_after(Loss loss);
   // The group is gone.
   void forget(api::GroupLife life);
   // Entries of the group are lost, so it needs a new base.

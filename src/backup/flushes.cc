@@ -12,15 +12,16 @@ namespace {
 constexpr int kEmptyAnswersMax = 100;
 constexpr Micros kCommitPause = Millis(10);
 
-bool may_flush(const api::LoggedEntry& entry) {
-  if (entry.type != EntryType::kCommand) return false;
+// Adds what an entry of these times deletes. One that cannot be read may delete everything.
+void add_flushed(const api::LoggedEntry& entry, WallMillis from, WallMillis until, std::vector<api::KeyRange>& ranges) {
+  if (entry.type != EntryType::kCommand) return;
   api::DecodedRequest request;
   for (kv::EntryReader reader(entry.data); !reader.done();) {
-    if (!reader.status().ok() || !reader.next(request).ok()) return true;
-    const auto flushes = [](const api::Command& command) { return !flushed_by(command).empty(); };
-    if (std::ranges::any_of(request.commands, flushes)) return true;
+    if (!reader.status().ok() || !reader.next(request).ok()) return ranges.push_back(bounded("", ""));
+    if (wall_of(reader.stamp()) < from || wall_of(reader.stamp()) > until) return;
+    for (const api::Command& command : request.commands)
+      std::ranges::move(flushed_by(command), std::back_inserter(ranges));
   }
-  return false;
 }
 
 HasFlush reads_flush(Connection& connection, api::ReadLog read) {
@@ -29,7 +30,9 @@ HasFlush reads_flush(Connection& connection, api::ReadLog read) {
     if (!bytes.ok()) return HasFlush::kUnknown;
     const Result<api::LoggedEntries> entries = read_fields<api::LoggedEntries>(*bytes, "the entries of a node");
     if (!entries.ok()) return HasFlush::kUnknown;
-    if (std::ranges::any_of(*entries, may_flush)) return HasFlush::kYes;
+    std::vector<api::KeyRange> flushed;
+    for (const api::LoggedEntry& entry : *entries) add_flushed(entry, {}, WallMillis(UINT64_MAX), flushed);
+    if (!flushed.empty()) return HasFlush::kYes;
     if (entries->empty()) {
       if (++empty_answers > kEmptyAnswersMax) return HasFlush::kUnknown;
       connection.sleep(kCommitPause);
@@ -50,6 +53,21 @@ std::vector<api::KeyRange> flushed_by(const api::Command& command) {
   if (txn == nullptr) return {};
   const Result<kv::Step> step = kv::decode_step(txn->bytes);
   return step.ok() ? kv::ranges_cleared_by(*step) : std::vector<api::KeyRange>();
+}
+
+Result<std::vector<api::KeyRange>> flushed_ranges(const Repository& repository, const Flush& flush) {
+  std::vector<api::KeyRange> ranges;
+  const auto look = [&](LinkNumber, const Result<Repository::StoredLink>& link) -> Status {
+    if (!link.ok()) return link.status();
+    for (const Run& run : link->runs) {
+      if (run.life.group == kControlGroup) continue;
+      FLUX_TRY(const api::LoggedEntries entries, read_fields<api::LoggedEntries>(run.entries, "stored entries"));
+      for (const api::LoggedEntry& entry : entries) add_flushed(entry, flush.time, flush.until, ranges);
+    }
+    return {};
+  };
+  FLUX_RETURN_IF_ERROR(repository.for_each_link(flush.cut_before.link + 1, flush.last_link, look));
+  return ranges;
 }
 
 HasFlush has_flush_after(const Progress& progress, Connection& connection) {

@@ -53,13 +53,29 @@ const Span* Inventory::span_of(LinkNumber cut) const {
   return found != history.spans.end() ? &*found : nullptr;
 }
 
-Result<LinkNumber> read_start(const Repository& repository) {
-  LinkNumber newest;
-  FLUX_RETURN_IF_ERROR(repository.for_each_name("start/", [&](const std::string& name) {
-    newest = std::max(newest, LinkNumber(number_in(name).value_or(0)));
+bool Start::keeps_link(LinkNumber number) const {
+  const auto needs_it = [&](const Start& last) { return last.link <= number && number <= last.cut.link; };
+  return number >= link || std::ranges::any_of(last_cuts, needs_it);
+}
+
+bool Start::keeps_base(uint64_t id) const {
+  return bases.contains(id) ||
+         std::ranges::any_of(last_cuts, [&](const Start& last) { return last.bases.contains(id); });
+}
+
+Result<std::vector<LinkNumber>> read_marks(const Repository& repository, const std::string& folder) {
+  std::vector<LinkNumber> marks;
+  FLUX_RETURN_IF_ERROR(repository.for_each_name(folder, [&](const std::string& name) {
+    if (const std::optional<uint64_t> number = number_in(name)) marks.emplace_back(*number);
     return Status();
   }));
-  return newest;
+  std::ranges::sort(marks);
+  return marks;
+}
+
+Result<LinkNumber> read_start(const Repository& repository) {
+  FLUX_TRY(const std::vector<LinkNumber> marks, read_marks(repository, "start/"));
+  return marks.empty() ? LinkNumber() : marks.back();
 }
 
 Result<Start> start_at(const Repository& repository, const Inventory& inventory, LinkNumber cut) {
@@ -80,11 +96,15 @@ Result<Start> start_at(const Repository& repository, const Inventory& inventory,
 
 void leave_out_pruned(const Start& start, History& history) {
   std::erase_if(history.bases,
-                [&](const Base& base) { return base.finished <= start.cut.link && !start.bases.contains(base.id); });
-  std::erase_if(history.spans, [&](const Span& span) { return span.last.link < start.cut.link; });
-  if (!history.spans.empty() && history.spans.front().first.link <= start.cut.link) {
-    history.spans.front().first = start.cut;
-    history.spans.front().follows_gap = false;
+                [&](const Base& base) { return base.finished <= start.cut.link && !start.keeps_base(base.id); });
+  std::erase_if(history.spans, [&](const Span& span) {
+    const auto ends_it = [&](const Start& last) { return last.cut.link == span.last.link; };
+    return span.last.link < start.cut.link && std::ranges::none_of(start.last_cuts, ends_it);
+  });
+  for (Span& span : history.spans) {
+    if (span.first.link > start.cut.link) break;
+    span.first = span.last.link < start.cut.link ? span.last : start.cut;
+    span.follows_gap = &span != &history.spans.front();
   }
   std::erase_if(history.flushes, [&](const Flush& flush) { return flush.cut_before.link < start.cut.link; });
 }
@@ -96,6 +116,12 @@ Result<Inventory> read_inventory(const Repository& repository) {
   FLUX_RETURN_IF_ERROR(read_newest_progress(repository, inventory));
   if (!inventory.history.spans.empty()) inventory.history.spans.back() = inventory.progress.span;
   FLUX_TRY(inventory.start, start_at(repository, inventory, oldest_cut));
+  FLUX_TRY(const std::vector<LinkNumber> last_cuts, read_marks(repository, "last/"));
+  for (const LinkNumber cut : last_cuts) {
+    if (cut >= inventory.start.cut.link || inventory.span_of(cut) == nullptr) continue;
+    FLUX_TRY(Start last, start_at(repository, inventory, cut));
+    inventory.start.last_cuts.push_back(std::move(last));
+  }
   leave_out_pruned(inventory.start, inventory.history);
   return inventory;
 }
@@ -165,6 +191,10 @@ std::set<api::GroupLife> groups_of(const api::Cut& cut) {
   std::set<api::GroupLife> groups;
   for (const auto& [life, last] : cut.last) groups.insert(life);
   return groups;
+}
+
+bool has_group(const api::Cut& cut, GroupId group) {
+  return std::ranges::any_of(cut.last, [&](const auto& each) { return each.first.group == group; });
 }
 
 }  // namespace flux::backup

@@ -12,6 +12,12 @@ struct Start {
   CutPlace cut;              // the oldest one
   LinkNumber link;           // the oldest one
   std::set<uint64_t> bases;  // the ids of those that the cut uses
+  // The last cut of each earlier timeline stays, too, with the objects that it alone needs. Oldest first.
+  std::vector<Start> last_cuts = {};
+
+  // Whether pruning keeps the link, or the base with this id although it is older than the oldest cut.
+  bool keeps_link(LinkNumber number) const;
+  bool keeps_base(uint64_t id) const;
 };
 
 struct Inventory {
@@ -33,6 +39,8 @@ Result<Inventory> read_inventory(const Repository& repository);
 Result<LinkNumber> read_start(const Repository& repository);
 // Returns the oldest objects that this cut and all later ones need.
 Result<Start> start_at(const Repository& repository, const Inventory& inventory, LinkNumber cut);
+// Returns the links that the names in a folder stand for, ascending.
+Result<std::vector<LinkNumber>> read_marks(const Repository& repository, const std::string& folder);
 void leave_out_pruned(const Start& start, History& history);
 
 // Returns the newest cut at or before `time`, of one timeline or of any. kNotFound says what the repository has
@@ -44,6 +52,7 @@ Result<CutPlace> find_cut_in(const Repository& repository, const Span& span, Wal
 
 Result<api::Cut> read_cut(const Repository& repository, LinkNumber link);
 std::set<api::GroupLife> groups_of(const api::Cut& cut);
+bool has_group(const api::Cut& cut, GroupId group);
 // Whether no time between the two spans can be restored, though an agent should have stored them.
 inline bool is_gap_between(const Span& before, const Span& after) {
   return after.follows_gap && before.until < after.first.time;

@@ -41,9 +41,10 @@ Result<KeptKeys::Value> KeptKeys::read_value(const engine::Snapshot& snapshot, s
   FLUX_RETURN_IF_ERROR(snapshot.get(engine::Family::kData, encoded_key, value.record).status());
   FLUX_TRY(const kv::Record record, kv::read_record(value.record));
   const auto take = [&](std::string_view contents, bool is_last) {
-    value.bytes = contents.size();
-    if (is_last) value.digest = api::digest_of_contents(record.type, contents);
-    return false;
+    if (is_last && value.bytes == 0) value.digest = api::digest_of_contents(record.type, contents);
+    if (!is_last || value.bytes > 0) api::add_piece(value.digest, record.type, contents);
+    value.bytes += contents.size();
+    return true;
   };
   if (record.is_packed_string()) {
     take(record.value, true);
@@ -64,7 +65,7 @@ Result<std::vector<KeptKeys::Value>> KeptKeys::place(std::vector<Value> values, 
     Value& value = values[i];
     const std::string key(api::decoded_key(value.encoded_key));
     const bool is_own_name = value.name == key;
-    if (present[i] && present[i] == value.digest) {
+    if (present[i] == value.digest) {
       if (!is_own_name) note({keyspace_name, key, value.name});
     } else if (beside_.empty()) {
       note({keyspace_name, key, ""});

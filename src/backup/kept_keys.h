@@ -38,7 +38,7 @@ class KeptKeys {
   struct Value {
     std::string encoded_key;
     std::string record;
-    std::optional<api::KeyDigest> digest;  // none: it is too large to compare
+    api::KeyDigest digest;
     size_t bytes = 0;
     std::string name;  // under which it is looked for
   };

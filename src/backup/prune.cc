@@ -3,10 +3,8 @@
 #include <fmt/core.h>
 
 #include <algorithm>
-#include <ranges>
 
 #include "backup/base_file.h"
-#include "backup/replay.h"
 #include "base/log.h"
 
 namespace flux::backup {
@@ -29,22 +27,34 @@ Result<uint64_t> delete_before(const Repository& repository, const std::string& 
   return count;
 }
 
-// After a disaster, an agent may follow a new cluster for long before anybody restores into it. Returns the span that
-// ends the newest timeline with keys, if it is older than `first`; else null.
-Result<const Span*> last_with_keys_before(const Repository& repository, const Inventory& inventory, const Span& first) {
+// Sets the last cuts of the timelines that end before the plan's start.
+Status keep_last_cuts(const Repository& repository, const Inventory& inventory, std::set<api::TimelineId> dropped,
+                      PrunePlan& plan) {
   const std::vector<Span>& spans = inventory.history.spans;
-  if (spans.front().timeline == first.timeline) return nullptr;
-  for (const Span& span : spans | std::views::reverse) {
-    if (&span != &spans.back() && (&span + 1)->timeline == span.timeline) continue;
-    FLUX_TRY(const bool is_empty, is_empty_cut(repository, inventory, span.last.link));
-    if (!is_empty) return &span < &first ? &span : nullptr;
+  plan.start.last_cuts.clear();
+  for (auto span = spans.begin(); span != spans.end() && span->last.link < plan.start.cut.link; ++span) {
+    const bool is_last = std::ranges::find(span + 1, spans.end(), span->timeline, &Span::timeline) == spans.end();
+    if (!is_last || dropped.erase(span->timeline) > 0) continue;
+    FLUX_TRY(Start last, start_at(repository, inventory, span->last.link));
+    plan.start.last_cuts.push_back(std::move(last));
+    plan.ended.push_back(*span);
   }
-  return nullptr;
+  if (dropped.empty()) return {};
+  return {ErrorCode::kPrecondition, fmt::format("the repository has no timeline {:016x} that ends before --keep begins",
+                                                dropped.begin()->value())};
+}
+
+// The number of links that are gone if pruning keeps `start`.
+uint64_t pruned_links(const Start& start) {
+  uint64_t count = std::max<uint64_t>(start.link.value(), 1) - 1;
+  for (const Start& last : start.last_cuts) count -= std::min(count, last.cut.link.value() + 1 - last.link.value());
+  return count;
 }
 
 // Returns the span without the links that are gone, although no start says so: see prune().
 Result<Span> present_part(const Repository& repository, Span span) {
-  FLUX_TRY(const std::vector<std::string> names, repository.store().list("log/", ""));
+  FLUX_TRY(const std::vector<std::string> names,
+           repository.store().list("log/", link_name(LinkNumber(span.first.link.value() - 1))));
   const LinkNumber oldest(names.empty() ? 0 : number_in(names.front()).value_or(0));
   for (LinkNumber number = oldest; span.first.link < oldest && number <= span.last.link; number = number + 1) {
     FLUX_TRY(const Repository::StoredLink link, repository.link(number));
@@ -78,9 +88,25 @@ Status check_a_good_cut_stays(const Repository& repository, const Inventory& inv
   return status.with("old cuts may be the only good ones, so nothing is pruned before a new backup is stored");
 }
 
+// Reads the last cuts that have had older ones of their timelines until now.
+Status check_last_cuts(const Repository& repository, const Inventory& inventory, const PrunePlan& plan) {
+  for (const Span& span : plan.ended) {
+    if (span.last.link < inventory.start.cut.link) continue;
+    const Status status = check_readable(repository, inventory, span.last.link);
+    if (!is_damage(status)) FLUX_RETURN_IF_ERROR(status);
+    if (status.ok()) continue;
+    return status.with(
+        fmt::format("older cuts may be the only good ones of timeline {0:016x}, so nothing is pruned "
+                    "without --drop-timeline {0:016x}",
+                    span.timeline.value()));
+  }
+  return {};
+}
+
 }  // namespace
 
-Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep) {
+Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep,
+                             const std::set<api::TimelineId>& dropped) {
   FLUX_TRY(const Inventory inventory, read_inventory(repository));
   if (!inventory.damage.empty()) return inventory.damage.front().with("old cuts may be the only good ones");
   const auto keep_ms = static_cast<uint64_t>(std::chrono::duration_cast<Millis>(keep).count());
@@ -89,7 +115,7 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
   const WallMillis future = now + kClockAheadMs;
   const Span* first = nullptr;
   for (const Span& span : inventory.history.spans) {
-    if (span.first.time > future) continue;
+    if (span.first.time > future || span.last.link < inventory.start.cut.link) continue;
     if (span.first.time > oldest) break;
     first = &span;
     if (span.until >= oldest && span.until <= future) break;
@@ -97,20 +123,22 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
   // A run that was killed may have left old objects.
   PrunePlan plan{.start = inventory.start, .newest = inventory.newest};
   if (first != nullptr) {
-    FLUX_TRY(const Span* const older, last_with_keys_before(repository, inventory, *first));
     FLUX_TRY(const Span present, present_part(repository, *first));
-    FLUX_TRY(const CutPlace cut, older != nullptr ? older->last : find_cut_in(repository, present, oldest));
+    FLUX_TRY(const CutPlace cut, find_cut_in(repository, present, oldest));
     FLUX_RETURN_IF_ERROR(read_cut(repository, cut.link).status());
     FLUX_TRY(plan.start, start_at(repository, inventory, cut.link));
   }
+  FLUX_RETURN_IF_ERROR(keep_last_cuts(repository, inventory, dropped, plan));
   History kept = inventory.history;
   leave_out_pruned(plan.start, kept);
   plan.old_bases = inventory.history.bases.size() - kept.bases.size();
-  if (plan.old_bases > 0) FLUX_RETURN_IF_ERROR(check_a_good_cut_stays(repository, inventory, plan.start.cut.link));
+  if (plan.old_bases > 0) {
+    FLUX_RETURN_IF_ERROR(check_a_good_cut_stays(repository, inventory, plan.start.cut.link));
+    FLUX_RETURN_IF_ERROR(check_last_cuts(repository, inventory, plan));
+  }
   kept.bases.insert(kept.bases.end(), inventory.progress.copying.begin(), inventory.progress.copying.end());
   for (const Base& base : kept.bases) plan.kept_bases.insert(base_folder(base));
-  const uint64_t was_first = std::max<uint64_t>(inventory.start.link.value(), 1);
-  plan.old_links = std::max(plan.start.link.value(), was_first) - was_first;
+  plan.old_links = pruned_links(plan.start) - std::min(pruned_links(plan.start), pruned_links(inventory.start));
   // Cuts that cost no space stay.
   if (plan.old_links == 0 && plan.old_bases == 0) plan.start = inventory.start;
   return plan;
@@ -118,9 +146,20 @@ Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micro
 
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan) {
   const Start& start = plan.start;
-  const auto mark = [&] { return repository.put(start_name(start.cut.link), ""); };
-  // Readers should learn of the new start first. But a full store takes it only after some deletions.
   FLUX_TRY(const LinkNumber stored_start, read_start(repository));
+  const auto mark = [&]() -> Status {
+    for (const Start& last : start.last_cuts) {
+      if (last.cut.link >= stored_start) FLUX_RETURN_IF_ERROR(repository.put(last_cut_name(last.cut.link), ""));
+    }
+    return repository.put(start_name(start.cut.link), "");
+  };
+  const auto has_kept_link = [&](const std::string& name) {
+    return start.keeps_link(LinkNumber(number_in(name).value_or(0)));
+  };
+  FLUX_RETURN_IF_ERROR(
+      delete_before(repository, "last/", last_cut_name(std::min(stored_start, start.cut.link)), has_kept_link)
+          .status());
+  // Readers should learn of the new start first. But a full store takes it only after some deletions.
   Status marked = stored_start >= start.cut.link ? Status() : mark();
   if (!marked.ok() && marked.code() != ErrorCode::kNoSpace) return marked;
   const auto never = [](const std::string&) { return false; };
@@ -130,7 +169,7 @@ Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan) {
   const std::string first_new_base = fmt::format("base/{:012}", plan.newest.value() + 1);
   FLUX_TRY(const uint64_t pieces, delete_before(repository, "base/", first_new_base, is_kept));
   if (!marked.ok()) marked = mark();
-  FLUX_TRY(const uint64_t links, delete_before(repository, "log/", link_name(start.link), never));
+  FLUX_TRY(const uint64_t links, delete_before(repository, "log/", link_name(start.link), has_kept_link));
   FLUX_RETURN_IF_ERROR(marked.ok() ? marked : mark());
   FLUX_RETURN_IF_ERROR(delete_before(repository, "start/", start_name(start.cut.link), never).status());
   return pieces + links;

@@ -13,12 +13,14 @@ struct PrunePlan {
   LinkNumber newest;
   uint64_t old_links = 0;
   uint64_t old_bases = 0;
+  std::vector<Span> ended;  // the last span of each timeline in Start::last_cuts
 };
 
-// Keeps every time of the last `keep` before `now`, the newest cut, and the last cut of a timeline with
-// keys while all newer timelines end without any. Reads the bases that replace deleted ones; kCorruption if no good
-// cut would stay.
-Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep);
+// Keeps every time of the last `keep` before `now`, and the last cut of every timeline that is not `dropped`: it may be
+// all that is left of another cluster. Reads the bases that replace deleted ones; kCorruption if no good cut would
+// stay. kPrecondition: a dropped timeline is unknown, or is not older than `keep`.
+Result<PrunePlan> plan_prune(const Repository& repository, WallMillis now, Micros keep,
+                             const std::set<api::TimelineId>& dropped = {});
 // Also deletes the pieces of bases that were given up. Needs no free space. Returns the number of deleted objects.
 Result<uint64_t> prune(const Repository& repository, const PrunePlan& plan);
 

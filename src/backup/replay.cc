@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "api/functions.h"
-#include "api/system_keys.h"
 #include "kv/collection_format.h"
 
 namespace flux::backup {
@@ -213,22 +212,6 @@ bool Replay::has_kept_its_groups() const {
     const ctrl::Group& group = each.second;
     return group.born <= config_at_cut_ && group.alive() == cut_.last.contains({group.id, group.born});
   });
-}
-
-Result<bool> is_empty_cut(const Repository& repository, const Inventory& inventory, LinkNumber cut) {
-  constexpr uint64_t kSmallCutBytes = 16_MiB;
-  const auto replay = Replay::run(repository, inventory, {.cut = cut}, {.memory_bytes = kSmallCutBytes});
-  if (replay.status().code() == ErrorCode::kOutOfMemory) return false;
-  if (!replay.ok()) return replay.status();
-  const ctrl::Keyspace* const streams = (*replay)->state().config().keyspace(api::kStreamsKeyspace);
-  const std::string streams_start = streams != nullptr ? api::keyspace_range(streams->ref()).start : "";
-  for (const Slice& slice : (*replay)->slices()) {
-    if (streams != nullptr && slice.range.start.starts_with(streams_start)) continue;
-    const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
-    if (it->valid()) return false;
-    FLUX_RETURN_IF_ERROR(it->status());
-  }
-  return true;
 }
 
 }  // namespace flux::backup

@@ -73,7 +73,4 @@ class Replay {
   ConfigNum config_at_cut_;
 };
 
-// Whether a cut has no key of a client. It replays only small cuts, and takes the others to have keys.
-Result<bool> is_empty_cut(const Repository& repository, const Inventory& inventory, LinkNumber cut);
-
 }  // namespace flux::backup

@@ -43,6 +43,7 @@ std::string link_name(LinkNumber number) {
   return fmt::format("log/{:09}/{:012}", number.value() / kLinksPerFolder, number.value());
 }
 std::string start_name(LinkNumber cut) { return fmt::format("start/{:012}", cut.value()); }
+std::string last_cut_name(LinkNumber cut) { return fmt::format("last/{:012}", cut.value()); }
 std::string base_folder(const Base& base) {
   return fmt::format("base/{:012}-{}-{:016x}/", base.began.value(), base.life.group.value(), base.id);
 }
@@ -92,7 +93,24 @@ Result<std::unique_ptr<Repository>> Repository::open(std::shared_ptr<Store> stor
   Result<Sealer> sealer = Sealer::open(*config, secret);
   if (sealer.status().code() == ErrorCode::kUnauthenticated) return sealer.status();
   if (!sealer.ok()) return sealer.status().with("object " + kConfigName);
-  return std::unique_ptr<Repository>(new Repository(std::move(store), std::move(sealer).value(), launch));
+  return std::unique_ptr<Repository>(new Repository(std::move(store), *config, std::move(sealer).value(), launch));
+}
+
+Status Repository::check_config() const {
+  const Result<std::string> present = store_->get(kConfigName);
+  if (!present.ok() && present.status().code() != ErrorCode::kNotFound) return present.status();
+  if (present.ok() && *present == config_) return {};
+  return {ErrorCode::kCorruption,
+          fmt::format("object {} {}", kConfigName, present.ok() ? "has changed" : "is missing")};
+}
+
+Status Repository::put_config_back() const {
+  Status stored = store_->put(kConfigName, config_);
+  if (stored.code() != ErrorCode::kAlreadyExists) return stored;
+  Status found = check_config();
+  if (!is_damage(found)) return found;
+  return {ErrorCode::kAlreadyExists,
+          fmt::format("{} is damaged, or is another repository now: {}", store_->shown(), found.message())};
 }
 
 Status Repository::put(const std::string& name, std::string_view contents) const {

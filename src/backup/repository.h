@@ -14,9 +14,11 @@ namespace flux::backup {
 
 std::string link_name(LinkNumber number);
 std::string start_name(LinkNumber cut);
+std::string last_cut_name(LinkNumber cut);
 std::string base_folder(const Base& base);
 std::string piece_name(const Base& base, uint64_t offset);
-// The number in the name of a link or a start, the offset in that of a piece. None: the name is no such name.
+// The number in the name of a link, a start or a last cut, the offset in that of a piece. None: the name is no such
+// name.
 std::optional<uint64_t> number_in(std::string_view name);
 
 class Repository {
@@ -32,6 +34,11 @@ class Repository {
   Store& store() const { return *store_; }
   const Sealer& sealer() const { return sealer_; }
   std::launch launch() const { return launch_; }
+
+  // is_damage(): the object without which no other one opens is missing, or is another one than at open().
+  Status check_config() const;
+  // Stores that object again. kAlreadyExists: another one has its name.
+  Status put_config_back() const;
 
   // OK also if the name is taken, so all writers must have the same contents for it.
   Status put(const std::string& name, std::string_view contents) const;
@@ -52,10 +59,11 @@ class Repository {
   Status for_each_name(const std::string& folder, absl::FunctionRef<Status(const std::string&)> visit) const;
 
  private:
-  Repository(std::shared_ptr<Store> store, Sealer sealer, std::launch launch)
-      : store_(std::move(store)), sealer_(std::move(sealer)), launch_(launch) {}
+  Repository(std::shared_ptr<Store> store, std::string config, Sealer sealer, std::launch launch)
+      : store_(std::move(store)), config_(std::move(config)), sealer_(std::move(sealer)), launch_(launch) {}
 
   const std::shared_ptr<Store> store_;
+  const std::string config_;
   const Sealer sealer_;
   const std::launch launch_;
 };

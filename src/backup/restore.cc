@@ -6,9 +6,11 @@
 
 #include "api/key_text.h"
 #include "api/system_keys.h"
+#include "backup/keyspace_settings.h"
 #include "backup/loader.h"
 #include "backup/meter.h"
 #include "backup/unique_check.h"
+#include "backup/user_keys.h"
 #include "backup/whole_restore.h"
 #include "base/log.h"
 
@@ -49,6 +51,7 @@ class Restoration {
       FLUX_TRY(whole_, WholeRestore::begin(target_, repository, mark_of(plan_.replay)));
     }
     Status status = make_keyspaces();
+    if (status.ok() && !whole_) status = give_settings(state);
     if (status.ok()) status = load_keys();
     if (status.ok() && whole_) status = end_whole();
     if (!status.ok()) return whole_ && status.code() != ErrorCode::kDataLoss ? leaves_closed(status) : status;
@@ -61,16 +64,18 @@ class Restoration {
 
  private:
   Status choose_keyspaces(const ctrl::State& state) {
-    const std::string wanted = options_.keyspace == "0" ? std::string(api::kDefaultKeyspaceName) : options_.keyspace;
+    const std::string& wanted = options_.keyspace;
     for (const auto& [id, keyspace] : source_.keyspaces) {
       const bool is_one_of_all = wanted.empty() && (options_.is_whole || !is_of_streams(keyspace));
       if (!is_one_of_all && keyspace.name != wanted) continue;
-      if (api::is_reserved(keyspace.name) && wanted.empty() && !options_.is_whole) {
-        log::warn("the etcd store {0} is left out; restore it with --keyspace {0}", keyspace.name);
-        continue;
-      }
       const auto has_some = [&](const Slice& slice) { return !overlap(slice.range, range_of(keyspace)).empty(); };
       if (wanted.empty() && !options_.is_whole && std::ranges::none_of(slices_, has_some)) continue;
+      if (api::is_reserved(keyspace.name) && wanted.empty() && !options_.is_whole) {
+        log::warn(
+            "the etcd store {0} is left out; restore it with --keyspace {0} --timeline {1:016x}{2} --existing replace",
+            keyspace.name, plan_.cut.timeline.value(), options_.at ? " --at " + date_time_text(*options_.at) : "");
+        continue;
+      }
       transfers_.push_back({.source = &keyspace, .name = options_.as.empty() ? keyspace.name : options_.as});
       const ctrl::Keyspace* const present = state.config().keyspace(transfers_.back().name);
       FLUX_RETURN_IF_ERROR(check_store(transfers_.back(), present != nullptr));
@@ -261,6 +266,35 @@ class Restoration {
     return {};
   }
 
+  // A keyspace that has been dropped, or is of another cluster, gets its settings back while it has no keys. Any other
+  // one may lack them on purpose. `before`: the state of the cluster before the restore.
+  Status give_settings(const ctrl::State& before) {
+    FLUX_TRY(const ctrl::State state, target_.state());
+    const bool is_same_cluster =
+        std::ranges::count(before.upkeep.timelines, plan_.cut.timeline, &api::Timeline::id) > 0;
+    for (const Transfer& transfer : transfers_) {
+      if (state.config().keyspace(transfer.name) == nullptr) continue;
+      std::vector<KeyspaceSetting> lacking =
+          settings_of(replay_.state(), transfer.source->id, state, transfer.name, target_.connection());
+      std::erase_if(lacking, [](const KeyspaceSetting& each) { return each.is_present; });
+      if (lacking.empty()) continue;
+      FLUX_TRY(const uint64_t keys, target_.count(transfer.destination));
+      const bool has_lasted = is_same_cluster && transfer.destination == transfer.source->ref();
+      const bool is_part =
+          (!options_.prefix.empty() || options_.group) && before.config().keyspace(transfer.name) != nullptr;
+      const bool gets_them = keys == 0 && !has_lasted && !is_part && options_.as.empty();
+      std::vector<std::string> names;
+      for (KeyspaceSetting& setting : lacking) {
+        if (gets_them) FLUX_RETURN_IF_ERROR(target_.submit(std::move(setting.command)));
+        if (!setting.name.empty()) names.push_back(setting.name);
+      }
+      if (names.empty()) continue;
+      result_.notes.push_back(fmt::format("The keyspace {} {} what the backup has for these keys: {}.", transfer.name,
+                                          gets_them ? "has got" : "lacks", fmt::join(names, ", ")));
+    }
+    return {};
+  }
+
   Status load_keys() {
     std::vector<std::pair<const Slice*, Transfer*>> work;
     uint64_t bytes = 0;
@@ -282,14 +316,25 @@ class Restoration {
     KeyRanges sent;
     for (const auto& [slice, transfer] : work) {
       // Batches overtake each other, and these may have the same keys.
-      if (sent.add(slice->range) != std::vector{slice->range}) FLUX_RETURN_IF_ERROR(loader.drain());
-      FLUX_RETURN_IF_ERROR(load_slice(*slice, *transfer, loader));
+      const bool is_store = std::ranges::count(plan_.stores, transfer->name) > 0;
+      if (sent.add(slice->range) != std::vector{slice->range} || is_store) FLUX_RETURN_IF_ERROR(loader.drain());
+      FLUX_RETURN_IF_ERROR(is_store ? replace_store(*slice, *transfer) : load_slice(*slice, *transfer, loader));
     }
     FLUX_RETURN_IF_ERROR(loader.drain());
     result_.stored += loader.count(api::Load::Outcome::kStored);
     (whole_ ? result_.stored : result_.kept) += loader.count(api::Load::Outcome::kKept);
     if (kept_) result_.differences = kept_->differences();
     result_.expired = loader.count(api::Load::Outcome::kExpired);
+    return {};
+  }
+
+  // A cluster without data may have a store already, in which its nodes have registered.
+  // REQUIRES: the earlier keys are loaded, because the progress may pass them.
+  Status replace_store(const Slice& slice, Transfer& transfer) {
+    Loader loader(target_, api::Load::Mode::kReplace, [](size_t) {});
+    FLUX_RETURN_IF_ERROR(load_slice(slice, transfer, loader));
+    FLUX_RETURN_IF_ERROR(loader.drain());
+    result_.stored += loader.count(api::Load::Outcome::kStored);
     return {};
   }
 
@@ -331,6 +376,15 @@ class Restoration {
     result_.scripts = scripts.size();
     FLUX_TRY(std::string libraries, replay_.libraries());
     if (!libraries.empty()) FLUX_RETURN_IF_ERROR(target_.set_libraries(std::move(libraries)));
+    const std::vector<api::Timeline>& timelines = replay_.state().upkeep.timelines;
+    for (size_t i = 1; i < timelines.size(); ++i) {
+      for (const GroupId group : timelines[i].dropped) {
+        result_.notes.push_back(
+            fmt::format("A recovery had dropped group {0}. If nobody has refilled it, its keys are missing: restore "
+                        "them with --group {0} --timeline {1:016x}.",
+                        group, timelines[i - 1].id.value()));
+      }
+    }
     result_.users = replay_.state().users.records.size();
     return whole_->end(replay_.state(), result_.notes);
   }
@@ -352,8 +406,8 @@ class Restoration {
 Result<Restored> restore(const Repository& repository, const Target& target, const RestorePlan& plan) {
   const auto replay = Replay::run(repository, plan.inventory, plan.replay, plan.options.workspace);
   if (replay.ok()) return Restoration(target, plan, **replay).run(repository.id());
-  const Result<LinkNumber> start = read_start(repository);
-  if (start.ok() && *start > plan.replay.cut) {
+  const Result<Inventory> now = read_inventory(repository);
+  if (now.ok() && now->start.cut.link > plan.replay.cut && now->span_of(plan.replay.cut) == nullptr) {
     return Status(ErrorCode::kNotFound, "the cut was pruned while it was read; nothing is changed");
   }
   if (!is_damage(replay.status())) return replay.status();

@@ -31,10 +31,12 @@ struct RestorePlan {
   Inventory inventory;
   ReplayPlan replay;
   api::Cut cut;
-  std::vector<Flush> flushes;   // those that it may undo
-  bool has_whole_flush = true;  // the logs of all groups go on well beyond them
-  bool goes_on = false;         // with a whole restore that has begun
-  bool may_lack_flush = false;  // a later one may have followed the end of the stored log
+  std::vector<Flush> flushes;       // those that it may undo
+  bool has_whole_flush = true;      // the logs of all groups go on well beyond them
+  bool goes_on = false;             // with a whole restore that has begun
+  std::vector<std::string> caches;  // the keyspaces that get keys, and evict others
+  std::vector<std::string> stores;  // the etcd stores without data that a whole restore may replace
+  bool may_lack_flush = false;      // a later one may have followed the end of the stored log
 };
 
 // The api::OpenRestore::cut of a whole restore (docs/formats/backup.md).

@@ -4,8 +4,13 @@
 #include <algorithm>
 #include <ranges>
 
+#include "api/key_text.h"
+#include "api/system_keys.h"
 #include "backup/flushes.h"
+#include "backup/keyspace_flushes.h"
 #include "backup/restore.h"
+#include "backup/timelines.h"
+#include "backup/user_keys.h"
 #include "backup/whole_restore.h"
 #include "base/log.h"
 
@@ -53,7 +58,9 @@ bool lacks_time(const RestorePlan& plan, const ctrl::State& state, const api::Ba
   const Progress& progress = plan.inventory.progress;
   if (!options.at || *options.at > now || options.until_flush || !progress.is_continuous) return false;
   if (options.timeline.value_or(progress.span.timeline) != progress.span.timeline) return false;
-  const bool is_followed = report != nullptr && state.upkeep.timeline() == progress.span.timeline;
+  // A recovery may have begun a new timeline since.
+  const bool is_followed =
+      report != nullptr && std::ranges::count(state.upkeep.timelines, progress.span.timeline, &api::Timeline::id) > 0;
   return (is_followed || progress.has_gap) && *options.at > logged_until(plan.inventory, report) + kCutAgeMaxMs;
 }
 
@@ -139,24 +146,24 @@ Status check_not_empty(const Repository& repository, const RestorePlan& plan) {
   const std::vector<Span>& spans = plan.inventory.history.spans;
   bool had_keys = spans.front().timeline != plan.cut.timeline || !plan.inventory.history.flushes.empty();
   if (!had_keys && spans.front().last.link >= plan.replay.cut) return {};
-  FLUX_TRY(const bool is_empty, is_empty_cut(repository, plan.inventory, plan.replay.cut));
+  FLUX_TRY(const bool has_keys, has_user_keys(repository, plan.inventory, plan.replay.cut));
+  if (has_keys) return {};
   // No log tells of a flush between two spans.
-  for (auto span = spans.begin(); is_empty && !had_keys && span != spans.end() && span->last.link < plan.replay.cut;
-       ++span) {
-    FLUX_TRY(const bool was_empty, is_empty_cut(repository, plan.inventory, span->last.link));
-    had_keys = !was_empty;
+  for (auto span = spans.begin(); !had_keys && span != spans.end() && span->last.link < plan.replay.cut; ++span) {
+    FLUX_TRY(had_keys, has_user_keys(repository, plan.inventory, span->last.link));
   }
-  if (!is_empty || !had_keys) return {};
+  if (!had_keys) return {};
   return refusal(fmt::format("the cut of {} has no keys; choose one from 'fluxkv backup list' with --at or --timeline",
                              date_time_text(plan.cut.time)));
 }
 
 // The newest cut of the newest timeline that fits.
-Result<CutPlace> find_fitting_cut(const Repository& repository, const RestorePlan& plan,
+Result<CutPlace> find_fitting_cut(const Repository& repository, const ctrl::State& state, const RestorePlan& plan,
                                   absl::FunctionRef<bool(const api::Cut&)> fits) {
-  FLUX_TRY(const CutPlace usual, find_cut(repository, plan.inventory, plan.options.at, plan.options.timeline));
+  FLUX_TRY(const auto timeline, choose_timeline(repository, plan.inventory, plan.options, state.upkeep.timeline()));
+  FLUX_TRY(const CutPlace usual, find_cut(repository, plan.inventory, plan.options.at, timeline));
   FLUX_TRY(const api::Cut cut, read_cut(repository, usual.link));
-  if (plan.options.timeline || fits(cut)) return usual;
+  if (timeline || fits(cut)) return usual;
   for (const Span& span : plan.inventory.history.spans | std::views::reverse) {
     if (span.last.link >= usual.link || span.timeline == cut.timeline) continue;
     Result<CutPlace> older = find_cut(repository, plan.inventory, plan.options.at, span.timeline);
@@ -166,10 +173,6 @@ Result<CutPlace> find_fitting_cut(const Repository& repository, const RestorePla
     if (fits(other)) return older;
   }
   return usual;
-}
-
-bool has_group(const api::Cut& cut, GroupId group) {
-  return std::ranges::any_of(cut.last, [&](const auto& each) { return each.first.group == group; });
 }
 
 // Takes this cut, and the log after it up to `time`.
@@ -206,7 +209,7 @@ Status choose_whole_cut(const Repository& repository, const ctrl::State& state, 
   const bool is_new =
       state.upkeep.timelines.size() == 1 && state.upkeep.timelines[0].cause == api::Timeline::Cause::kFirstBackup;
   const auto is_of_another = [&](const api::Cut& cut) { return !is_new || cut.timeline != state.upkeep.timeline(); };
-  FLUX_TRY(const CutPlace place, find_fitting_cut(repository, plan, is_of_another));
+  FLUX_TRY(const CutPlace place, find_fitting_cut(repository, state, plan, is_of_another));
   FLUX_RETURN_IF_ERROR(choose_moment(repository, place.link, options.at, plan));
   if (!open || mark_of(plan.replay) == open->cut) return {};
   // A time in the future finds a newer cut with every try.
@@ -217,7 +220,8 @@ Status choose_whole_cut(const Repository& repository, const ctrl::State& state, 
       "restore --cancel' ends it");
 }
 
-Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& plan) {
+Result<LinkNumber> choose_flushes(const Repository& repository, const ctrl::State& state, RestorePlan& plan) {
+  FLUX_TRY(const std::vector<Flush> flushes, flushes_of(repository, plan.inventory, plan.options, state));
   const Inventory& inventory = plan.inventory;
   const RestoreOptions& options = plan.options;
   const auto span_of = [&](const Flush& flush) { return inventory.span_of(flush.cut_before.link); };
@@ -229,13 +233,13 @@ Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& pla
     span = inventory.span_of(cut = place.link);
     from = *options.at;
   }
-  for (const Flush& flush : inventory.history.flushes) {
+  for (const Flush& flush : flushes) {
     if (options.at || span_of(flush) == nullptr) continue;
     if (options.timeline.value_or(span_of(flush)->timeline) != span_of(flush)->timeline) continue;
     span = span_of(flush);
     from = WallMillis(flush.time.value() - std::min(flush.time.value(), kRepeatedFlushMs));
   }
-  for (const Flush& flush : inventory.history.flushes) {
+  for (const Flush& flush : flushes) {
     if (span == nullptr || span_of(flush) != span) continue;
     if (flush.time < from) {
       plan.replay.flushes_after = std::max(plan.replay.flushes_after, flush.until);
@@ -248,8 +252,9 @@ Result<LinkNumber> choose_flushes(const Repository& repository, RestorePlan& pla
   if (plan.flushes.empty()) {
     if (!inventory.damage.empty()) return inventory.damage.front();
     return Status(ErrorCode::kNotFound,
-                  fmt::format("the stored log has no flush{}; it has all those that 'fluxkv backup run' has seen. To "
+                  fmt::format("the stored log has no flush{}{}; it has all those that 'fluxkv backup run' has seen. To "
                               "restore keys from a cut, leave out --until-flush",
+                              options.keyspace.empty() ? "" : " of keyspace " + api::key_text(options.keyspace),
                               options.at ? " after that time" : ""));
   }
   plan.replay.undoes_all = !options.at;
@@ -262,12 +267,12 @@ Status choose_cut(const Repository& repository, const ctrl::State& state, WallMi
   if (options.is_whole) return choose_whole_cut(repository, state, now, plan);
   if (state.upkeep.restore) return refusal("a whole restore is under way; 'fluxkv restore --cancel' ends it");
   if (options.until_flush) {
-    FLUX_TRY(plan.replay.cut, choose_flushes(repository, plan));
+    FLUX_TRY(plan.replay.cut, choose_flushes(repository, state, plan));
     return {};
   }
   // After a recovery, only the timeline before has a group that was dropped.
   const auto fits = [&](const api::Cut& cut) { return !options.group || has_group(cut, *options.group); };
-  FLUX_TRY(const CutPlace place, find_fitting_cut(repository, plan, fits));
+  FLUX_TRY(const CutPlace place, find_fitting_cut(repository, state, plan, fits));
   return choose_moment(repository, place.link, options.at, plan);
 }
 
@@ -280,6 +285,7 @@ uint64_t mark_of(const ReplayPlan& plan) {
 Result<RestorePlan> plan_restore(const Repository& repository, const Target& target, const RestoreOptions& options,
                                  WallMillis now) {
   RestorePlan plan{.options = options, .replay = {.only_group = options.group}};
+  if (options.keyspace == "0") plan.options.keyspace = api::kDefaultKeyspaceName;
   if (options.until_flush) {
     FLUX_TRY(now, later_clock(repository, target, now));
   }
@@ -297,6 +303,16 @@ Result<RestorePlan> plan_restore(const Repository& repository, const Target& tar
     return Status(ErrorCode::kNotFound, fmt::format("the backup has no keys of group {}", *options.group));
   }
   if (options.is_whole && !plan.goes_on) FLUX_RETURN_IF_ERROR(check_empty(target, state));
+  for (const auto& [id, keyspace] : state.config().keyspaces) {
+    if (!options.is_whole || !api::is_reserved(keyspace.name)) continue;
+    FLUX_TRY(const uint64_t stores, target.count(keyspace.ref()));
+    if (stores > 0) plan.stores.push_back(keyspace.name);
+  }
+  const std::string& into = options.as.empty() ? plan.options.keyspace : options.as;
+  for (const auto& [id, policy] : state.eviction) {
+    const std::string& name = state.config().keyspace(id)->name;
+    if (into.empty() || into == name) plan.caches.push_back(name);
+  }
   if (!plan.flushes.empty()) {
     FLUX_RETURN_IF_ERROR(judge_end_of_log(plan, target, state, report_of(repository, state), now));
   } else if (!options.at && !options.timeline && !plan.goes_on && !options.group) {

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "backup/base_file.h"
-#include "backup/group_replay.h"
+#include "backup/replay.h"
 
 namespace flux::backup {
 namespace {
@@ -18,16 +18,22 @@ class Verifier {
       : repository_(repository), inventory_(std::move(inventory)), bases_(inventory_.history.bases) {}
 
   Result<Verified> run(const std::optional<WorkspaceOptions>& replay) {
-    FLUX_RETURN_IF_ERROR(check_links());
+    for (const Start& last : inventory_.start.last_cuts) FLUX_RETURN_IF_ERROR(check_links(last.link, last.cut.link));
+    FLUX_RETURN_IF_ERROR(check_links(oldest_link(), inventory_.newest));
     uint64_t bytes = 0;
     for (const Base& base : bases_) bytes += base.bytes;
     Meter meter("checking bases", bytes);
     for (const Base& base : bases_) FLUX_RETURN_IF_ERROR(note(check_base(base, meter)));
     if (!replay || result_.problems > 0) return std::move(result_);
+    for (const Start& last : inventory_.start.last_cuts) {
+      FLUX_RETURN_IF_ERROR(note(Replay::run(repository_, inventory_, {.cut = last.cut.link}, *replay).status()));
+      result_.replayed += last.bases.size();
+    }
     // The first base of every group is replayed in one pass over the log, the second ones in the next, and so on.
     std::map<api::GroupLife, size_t> seen;
     std::vector<std::vector<Stretch>> passes;
     for (auto base = bases_.begin(); base != bases_.end(); ++base) {
+      if (base->began < inventory_.start.link) continue;
       const size_t pass = seen[base->life]++;
       passes.resize(std::max(passes.size(), pass + 1));
       const auto next = std::ranges::find(base + 1, bases_.end(), base->lineage, &Base::lineage);
@@ -50,8 +56,14 @@ class Verifier {
     return {};
   }
 
-  Status check_links() {
-    const LinkNumber first = std::max(inventory_.start.link, LinkNumber(1));
+  // No cut needs the links before the first base. An agent that has lost all objects goes on with its numbers.
+  LinkNumber oldest_link() const {
+    LinkNumber oldest = inventory_.damage.empty() ? inventory_.newest : LinkNumber();
+    for (const Base& base : bases_) oldest = std::min(oldest, base.began);
+    return std::max({oldest, inventory_.start.link, LinkNumber(1)});
+  }
+
+  Status check_links(LinkNumber first, LinkNumber last) {
     Meter meter("checking the log", 0);
     std::string previous;
     const auto check = [&](LinkNumber number, const Result<Repository::StoredLink>& link) -> Status {
@@ -60,7 +72,7 @@ class Verifier {
       ++result_.links;
       uint64_t bytes = 0;
       for (const Run& run : link->runs) bytes += run.entries.size();
-      meter.add_step(bytes, inventory_.newest.value() + 1 - first.value());
+      meter.add_step(bytes, last.value() + 1 - first.value());
       // An agent leaves the fingerprint out if it could not read the link before.
       if (!before.empty() && !link->previous.empty() && before != link->previous) {
         return note(
@@ -70,7 +82,7 @@ class Verifier {
       ++result_.cuts;
       return note(check_cut(number, *link->cut));
     };
-    return repository_.for_each_link(first, inventory_.newest, check);
+    return repository_.for_each_link(first, last, check);
   }
 
   Status check_cut(LinkNumber number, const api::Cut& cut) const {

@@ -4,6 +4,8 @@
 
 #include "api/request_codec.h"
 #include "api/system_keys.h"
+#include "backup/keyspace_settings.h"
+#include "backup/user_keys.h"
 #include "types/etcd/requests.h"
 
 namespace flux::backup {
@@ -32,14 +34,11 @@ Status load_empty_stores(const Target& target, const ctrl::State& state) {
 
 }  // namespace
 
-bool is_of_streams(const ctrl::Keyspace& keyspace) {
-  return keyspace.name == api::kStreamsKeyspace && keyspace.shards.size() == 1;
-}
-
 Status check_empty(const Target& target, const ctrl::State& state) {
   for (const auto& [id, keyspace] : state.config().keyspaces) {
-    if (is_of_streams(keyspace)) continue;
-    FLUX_TRY(const uint64_t keys, target.count(keyspace.ref()));
+    // Nodes of earlier releases do not show a store while the cluster is closed.
+    const bool counts_all = state.version < kVersion4 && !is_of_streams(keyspace);
+    FLUX_TRY(const uint64_t keys, counts_all ? target.count(keyspace.ref()) : count_user_keys(target, keyspace));
     if (keys == 0) continue;
     return {
         ErrorCode::kPrecondition,
@@ -48,18 +47,6 @@ Status check_empty(const Target& target, const ctrl::State& state) {
                     keys, keys == 1 ? "key" : "keys", keyspace.name)};
   }
   return {};
-}
-
-Result<bool> has_index(const ctrl::State& cluster, const ctrl::State& source, const api::IndexDefinition& index) {
-  const ctrl::Keyspace* const keyspace = cluster.config().keyspace(source.config().keyspace(index.keyspace.id)->name);
-  for (const auto& [id, other] : cluster.indexes) {
-    if (keyspace == nullptr || other.keyspace != keyspace->ref() || other.name != index.name) continue;
-    if (other.source == index.source && other.prefixes == index.prefixes && other.schema == index.schema) return true;
-    return Status(ErrorCode::kPrecondition,
-                  fmt::format("the cluster has another index {} in keyspace {} than the backup; drop it first",
-                              index.name, keyspace->name));
-  }
-  return false;
 }
 
 Result<WholeRestore> WholeRestore::begin(const Target& target, api::RepositoryId repository, uint64_t cut) {
@@ -91,23 +78,14 @@ Status WholeRestore::note_progress(const std::string& loaded_through) {
 }
 
 Status WholeRestore::end(const ctrl::State& source, std::vector<std::string>& notes) {
-  for (const auto& [id, limits] : source.feeds) {
-    const ctrl::Keyspace* const keyspace = source.config().keyspace(id);
-    if (keyspace != nullptr) FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetFeed{keyspace->name, limits}));
-  }
-  for (const auto& [id, policy] : source.eviction) {
-    FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetEviction{source.config().keyspace(id)->name, policy}));
-  }
-  for (const auto& [id, quota] : source.quotas) {
-    const std::string& name = source.config().keyspace(id)->name;
-    FLUX_RETURN_IF_ERROR(target_->submit(ctrl::SetQuota{{name, quota.bytes, quota.keys, quota.rate}}));
-  }
   FLUX_TRY(const ctrl::State state, target_->state());
   FLUX_RETURN_IF_ERROR(load_empty_stores(*target_, state));
-  for (const auto& [id, index] : source.indexes) {
-    FLUX_TRY(const bool is_there, has_index(state, source, index));
-    if (is_there) continue;
-    FLUX_RETURN_IF_ERROR(target_->submit(ctrl::CreateIndex{source.config().keyspace(index.keyspace.id)->name, index}));
+  for (const auto& [id, index] : source.indexes) FLUX_RETURN_IF_ERROR(has_index(state, source, index).status());
+  for (const auto& [id, keyspace] : source.config().keyspaces) {
+    if (state.config().keyspace(keyspace.name) == nullptr)
+      return {ErrorCode::kPrecondition, fmt::format("the keyspace {} was dropped meanwhile", keyspace.name)};
+    for (KeyspaceSetting& setting : settings_of(source, id, state, keyspace.name, target_->connection()))
+      FLUX_RETURN_IF_ERROR(target_->submit(std::move(setting.command)));
   }
   ctrl::EndRestore end{.step = note_.step, .timeline = api::TimelineId(target_->connection().entropy() | 1)};
   for (const auto& [name, user] : source.users.records) end.users[name] = user.rules;

@@ -5,15 +5,8 @@
 
 namespace flux::backup {
 
-// Whether the keyspace is that of `fluxkv cdc`, and not one of users with the same name.
-bool is_of_streams(const ctrl::Keyspace& keyspace);
-
 // kPrecondition if the cluster has keys of clients.
 Status check_empty(const Target& target, const ctrl::State& state);
-
-// Whether the cluster has an index of the backup already, as after the start of an application. kPrecondition: it has
-// another one under that name.
-Result<bool> has_index(const ctrl::State& cluster, const ctrl::State& source, const api::IndexDefinition& index);
 
 // Ends a whole restore that has begun, and deletes the keys that it has loaded.
 Status cancel_restore(const Target& target);

@@ -20,6 +20,13 @@ inline bool is_own_service(std::string_view name) {
   return name == kNodeGrpcService || name == kNodeWireService || name == kGatewayService;
 }
 
+// Whether a node or a gateway has registered this key.
+inline bool is_own_key(std::string_view key) {
+  if (!key.starts_with(kServicesPrefix)) return false;
+  key.remove_prefix(kServicesPrefix.size());
+  return is_own_service(key.substr(0, key.find('/')));
+}
+
 // The addresses of the instances, by the name of their service.
 using Services = std::map<std::string, std::vector<env::Address>, std::less<>>;
 

@@ -13,6 +13,7 @@
 #include "base/portion.h"
 #include "kv/queries.h"
 #include "types/byte_string.h"
+#include "types/etcd/sending.h"
 #include "types/open_collections.h"
 
 namespace flux::kv {
@@ -58,7 +59,9 @@ void ReadOutcome::clear() {
 void Reader::read(const api::ReadRequest& request, WallMillis wall, Rng& rng, ReadOutcome& outcome) {
   FLUX_CHECK(!state_.has_unwritten);
   outcome.clear();
-  if (state_.epoch.is_restoring() && !std::holds_alternative<api::CountRequest>(request.what)) [[unlikely]] {
+  // The restore asks whether there is data. It replaces an etcd store in one step, so that is never half loaded.
+  if (state_.epoch.is_restoring() && !std::holds_alternative<api::CountRequest>(request.what) &&
+      !types::etcd::is_read_of_store(request)) [[unlikely]] {
     outcome.status = api::loading();
     return;
   }

@@ -73,11 +73,7 @@ Status follow_cluster(const BackupFlags& flags) {
   notify_stopping();
   log::info("signal {} -> storing a last cut, and stopping", *signal);
   Status stopped = agent->stop();
-  if (stopped.ok()) return {};
-  // When a machine shuts down, its node often ends first. That is no fault of the backup.
-  if (!backup::may_pass(stopped.code())) return std::move(stopped).with("storing a last cut");
-  log::warn("{} -> there is no last cut", stopped.message());
-  return {};
+  return stopped.ok() ? stopped : std::move(stopped).with("storing a last cut");
 }
 
 Status verify_repository(const BackupFlags& flags) {
@@ -107,13 +103,18 @@ Status prune_repository(const BackupFlags& flags) {
   FLUX_TRY(const auto repository, open_repository(flags));
   fmt::print(stderr, "The target is the repository {}.\n", repository->store().shown());
   if (*flags.keep == Micros(0)) return say("--keep is 0, so everything is kept."), Status();
-  FLUX_TRY(const backup::PrunePlan plan, backup::plan_prune(*repository, backup::system_wall_now(), *flags.keep));
+  FLUX_TRY(const backup::PrunePlan plan,
+           backup::plan_prune(*repository, backup::system_wall_now(), *flags.keep, flags.dropped_timelines));
+  for (const backup::Span& span : plan.ended) {
+    say(fmt::format("The last backup of timeline {0:016x}, of {1}, stays; --drop-timeline {0:016x} deletes it.",
+                    span.timeline.value(), date_time_text(span.last.time)));
+  }
   if (plan.old_links == 0 && plan.old_bases == 0) {
     say("Nothing is old enough to be pruned. Log goes only once a later snapshot is older than --keep.");
   } else {
-    say(fmt::format("Pruning deletes {} and {}. No time before {} can be restored afterwards.",
+    say(fmt::format("Pruning deletes {} and {}. No {}time before {} can be restored afterwards.",
                     counted(plan.old_bases, "snapshot"), counted(plan.old_links, "log object"),
-                    date_time_text(plan.start.cut.time)));
+                    plan.ended.empty() ? "" : "other ", date_time_text(plan.start.cut.time)));
     if (!flags.yes) return {ErrorCode::kPrecondition, "nothing was changed; add --yes to do it"};
   }
   if (!flags.yes) return {};

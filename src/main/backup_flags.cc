@@ -37,6 +37,17 @@ CLI::Option* add_duration(CLI::App& command, const std::string& flag, Duration& 
   });
 }
 
+template <typename Take>
+void add_timeline(CLI::App& command, const std::string& flag, const char* help, Take take) {
+  add_parsed(command, flag, "ID", help, [take](const std::string& text) -> std::string {
+    const std::string_view digits = trimmed(text);
+    uint64_t id = 0;
+    const auto [end, error] = std::from_chars(digits.begin(), digits.end(), id, 16);
+    if (error != std::errc() || end != digits.end()) return "is no id of a timeline";
+    return take(api::TimelineId(id)), "";
+  });
+}
+
 void add_workspace_flags(CLI::App& command, backup::WorkspaceOptions& options) {
   command.add_option("--scratch", options.scratch, "Directory in which data is replayed that does not fit --memory")
       ->type_name("DIR");
@@ -54,14 +65,8 @@ void add_restore_flags(CLI::App& command, BackupFlags& flags) {
                if (time.ok()) options.at = *time;
                return time.status().message();
              });
-  add_parsed(command, "--timeline", "ID", "Take a cut of this timeline; see 'fluxkv backup list'",
-             [&options](const std::string& text) -> std::string {
-               const std::string_view digits = trimmed(text);
-               uint64_t id = 0;
-               const auto [end, error] = std::from_chars(digits.begin(), digits.end(), id, 16);
-               if (error != std::errc() || end != digits.end()) return "is no id of a timeline";
-               return options.timeline = api::TimelineId(id), "";
-             });
+  add_timeline(command, "--timeline", "Take a cut of this timeline; see 'fluxkv backup list'",
+               [&options](api::TimelineId id) { options.timeline = id; });
   const auto not_empty = [](const std::string& text) { return text.empty() ? "it must not be empty" : ""; };
   const auto add = [&](const char* flag, std::string& value, const char* type, const char* help) {
     command.add_option(flag, value, help)->type_name(type)->check(CLI::Validator(not_empty, ""));
@@ -140,6 +145,8 @@ std::vector<CLI::App*> add_backup_commands(CLI::App& app, BackupFlags& flags) {
   add_workspace_flags(verify, flags.restore.workspace);
   CLI::App& prune = add(*family, Verb::kPrune, "prune", "Delete what only old cuts need");
   add_duration(prune, "--keep", flags.keep, Micros(0), "The time before now that stays restorable; 0: keep everything");
+  add_timeline(prune, "--drop-timeline", "Also delete the last backup of this earlier timeline, which stays otherwise",
+               [&flags](api::TimelineId id) { flags.dropped_timelines.insert(id); });
   prune.add_flag("--yes", flags.yes, "Do it; without this flag the command only explains");
   CLI::App& restore = add(app, Verb::kRestore, "restore", "Load a backup into a cluster, or undo a FLUSHALL");
   add_restore_flags(restore, flags);
@@ -157,6 +164,8 @@ Status check_flags(const BackupFlags& flags) {
         "a new repository needs --key-file FILE, which is made if it is missing, or --no-encryption");
   }
   if (flags.verb == Verb::kPrune && !flags.keep) return invalid_argument("--keep is missing, such as --keep 7d");
+  if (flags.keep == Micros(0) && !flags.dropped_timelines.empty())
+    return invalid_argument("--keep 0 keeps everything, so it takes no --drop-timeline");
   if (flags.all_keyspaces && !restore.keyspace.empty()) return invalid_argument("give either -k or --all-keyspaces");
   if (!restore.as.empty() && restore.keyspace.empty()) return invalid_argument("--as needs -k");
   if (!flags.existing.empty() && is_whole_restore(flags)) {

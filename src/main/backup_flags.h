@@ -27,6 +27,7 @@ struct BackupFlags {
   bool all_keyspaces = false;
   std::string existing;
   std::optional<Micros> keep;
+  std::set<api::TimelineId> dropped_timelines;
   backup::AgentOptions agent;
   backup::RestoreOptions restore;
 };

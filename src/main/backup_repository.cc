@@ -102,7 +102,10 @@ Status init_repository(const BackupFlags& flags) {
 }
 
 Result<std::unique_ptr<backup::Repository>> open_repository(const BackupFlags& flags) {
-  FLUX_TRY(const std::shared_ptr<backup::Store> store, backup::open_store(flags.repository));
+  using enum backup::BadCredentials;
+  const bool is_agent = flags.verb == BackupFlags::Verb::kRun;
+  FLUX_TRY(const std::shared_ptr<backup::Store> store,
+           backup::open_store(flags.repository, is_agent ? kMayPass : kAreRefused));
   const bool makes = flags.makes_repository && store->get("config").status().code() == ErrorCode::kNotFound;
   FLUX_TRY(const std::optional<std::string> secret,
            makes ? make_repository(flags, *store) : read_key_file(flags.key_file));

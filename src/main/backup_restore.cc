@@ -37,6 +37,12 @@ void explain(const backup::RestorePlan& plan) {
     say(fmt::format("The log after it has a flush at {}.", date_time_text(flush.time)));
   }
   if (plan.goes_on) return say("The whole restore of this cut has begun, and goes on.");
+  for (const std::string& name : plan.stores) {
+    say(
+        fmt::format("If the backup has the store {}, that replaces the one here, with its users. If it has no logins, "
+                    "they are off then.",
+                    name));
+  }
   if (options.is_whole) {
     return say(
         "A whole restore brings keyspaces, keys, indexes, scripts, functions and users. Until it ends, clients get "
@@ -51,8 +57,15 @@ void explain(const backup::RestorePlan& plan) {
   const char* const when = !options.until_flush     ? ""
                            : plan.replay.undoes_all ? ", as they were just before a flush deleted them"
                                                     : ", as they were just before the first flush deleted them";
-  say(fmt::format("The restore brings {}{}. Keys that exist {}, and none is deleted.", which_keys(options), when,
-                  options.replaces ? "are replaced" : "stay"));
+  say(fmt::format("The restore brings {}{}. Keys that exist {}{}.", which_keys(options), when,
+                  options.replaces ? "are replaced" : "stay", plan.caches.empty() ? ", and none is deleted" : ""));
+  for (const std::string& name : plan.caches) {
+    say(fmt::format(
+        "But the keyspace {} is a cache: if it lacks room for the restored keys, it evicts keys, also newer ones.",
+        name));
+  }
+  if (options.as.empty() && !options.until_flush)
+    say("A keyspace that is new here and has no keys also gets the indexes, the quota and the eviction of the backup.");
   if (!options.beside.empty()) {
     say(fmt::format("If such a key has another value in the backup, that is stored as '{}KEY'.",
                     api::key_text(options.beside)));
@@ -81,7 +94,8 @@ void name_differences(const backup::Differences& differences, bool are_stored) {
 Status cancel_whole_restore(const BackupFlags& flags, const backup::Target& target) {
   FLUX_TRY(const ctrl::State state, target.state(Millis(10'000)));
   if (!state.upkeep.restore) return {ErrorCode::kPrecondition, "no whole restore is under way"};
-  say("Cancelling deletes the keys that the restore has loaded, and opens the cluster to its clients.");
+  say("Cancelling deletes the keys that the restore has loaded and all etcd stores, and opens the cluster to its "
+      "clients.");
   if (!flags.yes) return needs_yes();
   FLUX_RETURN_IF_ERROR(backup::cancel_restore(target));
   say("The restore is cancelled.");
@@ -109,6 +123,13 @@ Status run_restore(const BackupFlags& flags) {
     return {
         ErrorCode::kNotFound,
         fmt::format("nobody had written to {} at the time of the backup, so no store was replaced", options.keyspace)};
+  }
+  const bool names_keys = !options.keyspace.empty() || !options.prefix.empty();
+  const bool names_cut = options.at || options.timeline || options.group;
+  if (names_keys && !names_cut && done.stored + done.kept + done.expired == 0 && !done.is_partial) {
+    return {ErrorCode::kNotFound,
+            fmt::format("the {} has none of {}; choose an earlier time from 'fluxkv backup list' with --at",
+                        options.until_flush ? "state before that flush" : "cut", which_keys(options))};
   }
   std::string summary =
       fmt::format("Restored {} in {}", counted(done.stored, "key"), counted(done.keyspaces.size(), "keyspace"));

@@ -8,7 +8,7 @@ flux_library(node
     group_reads.cc placement.cc readiness.cc router_runs.cc router_transactions.cc upgrader.cc memory_pressure.cc worker.cc clock_watch.cc disk_keeper.cc eviction_pacer.cc snapshot_transfers.cc snapshots.cc write_run.cc
     upkeep/backup_service.cc upkeep/cut_judge.cc upkeep/cutter.cc upkeep/open_bases.cc upkeep/parts.cc upkeep/recovery_service.cc
     upkeep/load_rows.cc upkeep/monitor_service.cc upkeep/removal_notices.cc upkeep/replication_service.cc
-    upkeep/restore_service.cc upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc
+    upkeep/key_digests.cc upkeep/restore_service.cc upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc
     upkeep/scrub_service.cc upkeep/snapshot_bytes.cc upkeep/piece_order.cc erasing_scripts.cc
     upkeep/change_notes.cc upkeep/quota_ledger.cc upkeep/quota_service.cc foreign_peers.cc
   DEPS node_control node_replica node_storage net client ctrl kv types wal api env base)

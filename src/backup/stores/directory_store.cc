@@ -104,7 +104,7 @@ class DirectoryStore final : public Store {
     FLUX_RETURN_IF_ERROR(check_object_name(name));
     const std::string path = path_of(name);
     if (bytes.size() > kObjectBytesMax) return {ErrorCode::kTooLarge, path + " would be too large for an object"};
-    FLUX_RETURN_IF_ERROR(check_anchor());
+    if (name != kAnchorName || !is_anchored_directory()) FLUX_RETURN_IF_ERROR(check_anchor());
     if (const AsOwner owner(path_of(kAnchorName)); owner.is_another_user()) make_directories(owner.folder());
     if (const int error = make_directories(root_)) return error_of(error, "create the directory of", path);
     remove_stale_temporaries();
@@ -136,8 +136,10 @@ class DirectoryStore final : public Store {
       if (got == 0 || (got < 0 && errno != EINTR)) return error_of(got == 0 ? EIO : errno, "read", path);
       if (got > 0) done += static_cast<size_t>(got);
     }
+    if (name != kAnchorName) return bytes;
     const std::lock_guard lock(mutex_);
-    if (name == kAnchorName && !anchor_) anchor_ = bytes;
+    if (!anchor_) anchor_ = bytes;
+    if (*anchor_ == bytes) anchored_directory_ = directory_identity();
     return bytes;
   }
 
@@ -167,6 +169,18 @@ class DirectoryStore final : public Store {
 
  private:
   std::string path_of(std::string_view name) const { return fmt::format("{}/{}", root_, name); }
+
+  using Identity = std::optional<std::pair<dev_t, ino_t>>;
+  Identity directory_identity() const {
+    struct stat about{};
+    return ::stat(root_.c_str(), &about) == 0 ? Identity({about.st_dev, about.st_ino}) : std::nullopt;
+  }
+
+  // Whether the directory is still the one that has had the anchor, unlike the mount point of a lost disk.
+  bool is_anchored_directory() {
+    const std::lock_guard lock(mutex_);
+    return anchored_directory_ && anchored_directory_ == directory_identity();
+  }
 
   // Objects that went into the empty mount point of a lost disk would be missing when it returns.
   Status check_anchor() {
@@ -286,6 +300,7 @@ class DirectoryStore final : public Store {
   std::atomic<bool> has_warned_ = false;
   std::mutex mutex_;
   std::optional<std::string> anchor_;  // as it was first read. Guarded by mutex_
+  Identity anchored_directory_;        // guarded by mutex_
 };
 
 }  // namespace

@@ -15,7 +15,7 @@ std::string variable(const char* name) {
 
 }  // namespace
 
-Result<std::unique_ptr<Store>> open_store(std::string_view place) {
+Result<std::unique_ptr<Store>> open_store(std::string_view place, BadCredentials bad) {
   FLUX_TRY(Place parsed, parse_place(place, variable("HOME")));
   if (auto* const directory = std::get_if<DirectoryPlace>(&parsed)) {
     return make_directory_store(std::move(directory->path));
@@ -25,7 +25,7 @@ Result<std::unique_ptr<Store>> open_store(std::string_view place) {
     if (identity.token_file.empty()) identity.token_file = variable("AWS_WEB_IDENTITY_TOKEN_FILE");
     if (identity.role.empty()) identity.role = variable("AWS_ROLE_ARN");
   }
-  return make_s3_store(std::get<S3Place>(std::move(parsed)));
+  return make_s3_store(std::get<S3Place>(std::move(parsed)), {}, bad);
 }
 
 }  // namespace flux::backup

@@ -20,6 +20,8 @@ constexpr std::string_view kPassing[] = {
     // The server is busy.
     "SlowDown", "Throttling", "ThrottlingException", "RequestThrottled", "RequestLimitExceeded", "TooManyRequests",
     "KMS.ThrottlingException", "IDPCommunicationError",
+    // STS also says this if it could not fetch the keys of the token's issuer.
+    "InvalidIdentityToken",
     // The request was damaged on its way.
     "RequestTimeout", "IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch"};
 // Alibaba and Huawei answer these with 409. The last one is for an object under a retention policy.

@@ -206,14 +206,15 @@ class S3Store final : public Store {
 
 }  // namespace
 
-Result<std::unique_ptr<Store>> make_s3_store(S3Place place, S3Patience patience) {
+Result<std::unique_ptr<Store>> make_s3_store(S3Place place, S3Patience patience, BadCredentials bad) {
   const WebIdentityPlace& identity = place.web_identity;
   if (!identity.endpoint.empty() && identity.token_file.empty()) {
     return invalid_argument(
         "sts-endpoint needs web-identity-token-file=FILE, or the variable AWS_WEB_IDENTITY_TOKEN_FILE");
   }
-  FLUX_RETURN_IF_ERROR(identity.endpoint.empty() ? read_credentials(place.credentials_file).status()
-                                                 : read_token(identity.token_file).status());
+  const Status read = identity.endpoint.empty() ? read_credentials(place.credentials_file).status()
+                                                : read_token(identity.token_file).status();
+  if (!read.ok()) return bad == BadCredentials::kMayPass ? Status(ErrorCode::kUnavailable, read.message()) : read;
   return std::unique_ptr<Store>(std::make_unique<S3Store>(std::move(place), patience));
 }
 

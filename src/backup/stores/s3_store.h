@@ -20,6 +20,7 @@ struct S3Patience {
 // kInvalidArgument if the file of the credentials or of the token is unusable. The store reads the credentials again
 // for each request. If the place does not name the provider, the store learns it from its first answer, so read an
 // object before the first put.
-Result<std::unique_ptr<Store>> make_s3_store(S3Place place, S3Patience patience = {});
+Result<std::unique_ptr<Store>> make_s3_store(S3Place place, S3Patience patience = {},
+                                             BadCredentials bad = BadCredentials::kAreRefused);
 
 }  // namespace flux::backup

@@ -45,8 +45,11 @@ class Store {
   virtual std::string shown() const = 0;
 };
 
+// The error for a file of credentials that cannot be used: kInvalidArgument, or kUnavailable for a service that waits.
+enum class BadCredentials : uint8_t { kAreRefused, kMayPass };
+
 // Opens "file:DIR", a plain path, or "s3://BUCKET/PATH?endpoint=URL&..." as in docs/operations/s3.md. Makes no
 // connection and creates nothing. kInvalidArgument says what is wrong.
-Result<std::unique_ptr<Store>> open_store(std::string_view place);
+Result<std::unique_ptr<Store>> open_store(std::string_view place, BadCredentials bad = BadCredentials::kAreRefused);
 
 }  // namespace flux::backup

@@ -140,8 +140,14 @@ class BackupService final : public UpkeepService {
     report.report.reported = parts_.home().wall_now();
     // After a single backup into an agent's repository, the doctor and the alerts must still miss the agent.
     const auto& known = parts_.controller.state().upkeep.backups;
-    if (const auto last = known.find(call.repository); last != known.end() && last->second.is_continuous)
-      report.report.is_continuous = true;
+    if (const auto last = known.find(call.repository); last != known.end()) {
+      report.report.is_continuous = report.report.is_continuous || last->second.is_continuous;
+      // Until a new timeline has a cut, the last one of the timeline before can be restored.
+      const std::vector<api::Timeline>& timelines = parts_.controller.state().upkeep.timelines;
+      const bool is_of_earlier = timelines.size() > 1 && last->second.complete_at < timelines.back().began;
+      if (report.report.complete_at == WallMillis() && is_of_earlier)
+        report.report.complete_at = last->second.complete_at;
+    }
     parts_.controller.submit_and_see({.body = std::move(report)},
                                      [done = std::move(done)](const ctrl::Outcome& out) mutable {
                                        out.status.ok() ? done(std::string()) : done(out.status);

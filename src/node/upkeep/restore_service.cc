@@ -10,6 +10,7 @@
 #include "api/key_text.h"
 #include "api/system_keys.h"
 #include "node/control/cluster_view.h"
+#include "node/upkeep/key_digests.h"
 #include "node/upkeep/parts.h"
 #include "node/upkeep/piece_order.h"
 #include "types/answer.h"
@@ -286,33 +287,7 @@ class RestoreService final : public UpkeepService {
   void answer(const api::DigestKeys& call, api::CallDone done) {
     if (call.keys.size() > api::DigestKeys::kKeysMax) return done(no_command_of_restore());
     if (call.keys.empty()) return done(write_fields(api::KeyDigests()));
-    struct Waiting {
-      size_t reads;
-      api::KeyDigests digests;
-      api::CallDone done;
-      Status status;
-    };
-    const size_t count = call.keys.size();
-    const auto waiting = std::make_shared<Waiting>(Waiting{count, api::KeyDigests(count), std::move(done), {}});
-    // A read of contents takes one key.
-    for (size_t i = 0; i < count; ++i) {
-      const std::string_view key = call.keys[i];
-      const api::GetRequest get{.keys = {&key, 1}, .values = call.reads_values, .query = {api::Aspect::kContents, {}}};
-      const auto take = [waiting, i, has_value = call.reads_values](const api::ReadReply& reply) {
-        std::optional<api::KeyDigest>& digest = waiting->digests[i];
-        if (reply.status.code() == ErrorCode::kTooLarge) {
-          digest.emplace();
-        } else if (!reply.status.ok()) {
-          waiting->status = reply.status;
-        } else if (const api::Item& item = reply.items.front(); item.found) {
-          digest = has_value ? api::digest_of_contents(item.type, item.value) : api::KeyDigest{.type = item.type};
-        }
-        if (--waiting->reads > 0) return;
-        waiting->status.ok() ? waiting->done(write_fields(waiting->digests)) : waiting->done(waiting->status);
-      };
-      parts_.router.read({.what = get, .keyspace = call.keyspace, .consistency = api::Consistency::kLinearizable},
-                         take);
-    }
+    digest_keys(parts_.router, call, std::move(done));
   }
 
   void answer(const api::AskIndex& call, api::CallDone done) {

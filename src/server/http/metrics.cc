@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "api/upkeep.h"
+#include "doctor/facts.h"
 
 namespace flux::server::http {
 namespace {
@@ -16,21 +17,15 @@ double seconds_since(WallMillis then, WallMillis now) { return static_cast<doubl
 void add_upkeep_metrics(MetricsBuilder& builder, const api::NodeStatus& status) {
   if (status.upkeep == nullptr) return;
   const api::Upkeep& upkeep = *status.upkeep;
-  // Every continuous backup must be fresh. Of single backups, the newest one counts.
-  std::optional<WallMillis> oldest_continuous, newest_single;
-  for (const auto& [id, report] : upkeep.backups) {
-    const WallMillis at = report.complete_at != WallMillis() ? report.complete_at : report.reported;
-    if (report.is_continuous) oldest_continuous = std::min(oldest_continuous.value_or(at), at);
-    if (!report.is_continuous && report.complete_at != WallMillis()) {
-      newest_single = std::max(newest_single.value_or(at), at);
-    }
-  }
-  if (const std::optional<WallMillis> at = oldest_continuous ? oldest_continuous : newest_single) {
+  const doctor::BackupAge age = doctor::backup_age_of(upkeep);
+  if (age.report != nullptr) {
     builder.gauge("fluxkv_backup_age_seconds", "Time since the moment up to which the backup has every write.",
-                  seconds_since(*at, status.now));
+                  seconds_since(age.report->complete_at, status.now));
     builder.gauge("fluxkv_backup_continuous", "1 if an agent is expected to follow the cluster.",
-                  oldest_continuous ? 1 : 0);
+                  age.report->is_continuous ? 1 : 0);
   }
+  builder.gauge("fluxkv_backup_incomplete", "Agents whose repositories have no moment that can be restored.",
+                static_cast<double>(age.incomplete.size()));
   builder.gauge("fluxkv_restoring", "1 while a whole restore keeps clients out.", upkeep.restore ? 1 : 0);
   builder.gauge("fluxkv_importing_keyspaces", "Keyspaces that take only the writes of an import from Redis.",
                 static_cast<double>(upkeep.imports.size()));

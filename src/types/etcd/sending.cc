@@ -33,6 +33,13 @@ void send(api::KvService& kv, const Encoded& command, const Route& route, Answer
            });
 }
 
+bool is_read_of_store(const api::ReadRequest& request) {
+  const auto* const get = std::get_if<api::GetRequest>(&request.what);
+  if (get == nullptr || !get->run.empty() || get->wanted().aspect != api::Aspect::kOperation) return false;
+  const Result<api::Operation> operation = operation_of(get->query.arguments, {});
+  return operation.ok() && is_of_store(operation->number);
+}
+
 Result<Reply> read_reply(std::string_view answer) {
   Decoder decoder(answer);
   const AnswerToken token = read_token(decoder);

@@ -37,6 +37,9 @@ struct Route {
 using Answered = absl::AnyInvocable<void(const Result<std::string_view>& answer, const api::Position& position)>;
 void send(api::KvService& kv, const Encoded& command, const Route& route, Answered done);
 
+// Whether send() has made the request.
+bool is_read_of_store(const api::ReadRequest& request);
+
 // Decodes an answer. The result points into it.
 Result<Reply> read_reply(std::string_view answer);
 
