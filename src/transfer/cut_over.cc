@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "tool/output.h"
 #include "transfer/comparison.h"
+#include "transfer/source_replicas.h"
 
 namespace flux::transfer {
 namespace {
@@ -17,11 +18,6 @@ constexpr size_t kSuspectsInPauseMax = 2'000;
 constexpr int64_t kDumpedInPauseBytesMax = 2_MiB;
 constexpr int kRoundsMax = 10;
 constexpr Millis kCatchUpMax{30'000};
-
-// A master refuses writes while it has fewer replicas than this setting says. It works in a cluster too.
-constexpr const char* kReplicasWanted = "min-replicas-to-write";
-constexpr const char* kReplicaLagMax = "min-replicas-max-lag";
-constexpr const char* kTooManyReplicas = "1000";
 
 class CutOver {
  public:
@@ -57,10 +53,13 @@ class CutOver {
                     opened.message() + "; the source refuses writes, so cut over again when the cluster answers");
     const std::string text = report(keys);
     if (setting_.leaves_source) return text;
+    std::string replicas;
+    for (Side& side : sides_) replicas += close_replicas(setting_.source, *side.master);
     const std::string& old_count = sides_.front().old_settings.back().second;
     return text +
            fmt::format("\nWrites were stopped for {} ms. The source refuses them now; CONFIG SET {} {} undoes that.",
-                       stopped_ms, kReplicasWanted, old_count == kTooManyReplicas ? "0" : old_count);
+                       stopped_ms, kReplicasWanted, old_count == kTooManyReplicas ? "0" : old_count) +
+           replicas;
   }
 
  private:

@@ -9,7 +9,7 @@
 #include "backup/agent.h"
 #include "backup/replay.h"
 #include "backup/stores/directory_store.h"
-#include "backup/whole_restore.h"
+#include "backup/user_keys.h"
 #include "base/entropy.h"
 #include "env/posix/posix_fs.h"
 #include "env/posix/replaced_file.h"
@@ -43,8 +43,9 @@ void remove_abandoned_scratch(env::Fs& fs, const std::string& parent) {
 }
 
 // The databases of the keyspaces that are exported.
-Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const ctrl::State& state, const DatabaseMap& databases,
-                                                        absl::FunctionRef<Result<bool>(api::KeyspaceRef)> has_keys) {
+Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(
+    const ctrl::State& state, const DatabaseMap& databases,
+    absl::FunctionRef<Result<bool>(const ctrl::Keyspace&)> has_keys) {
   for (const auto& [database, name] : databases.chosen()) {
     FLUX_RETURN_IF_ERROR(api::check_not_reserved(name));
     if (state.config().keyspace(name) == nullptr)
@@ -59,8 +60,8 @@ Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const ctrl::State& state
                     fmt::format("keyspace {} is incomplete, because its import has not ended", keyspace.name));
     }
     if (database) chosen[id] = *database;
-    if (database || !databases.chosen().empty() || backup::is_of_streams(keyspace)) continue;
-    FLUX_TRY(const bool is_used, has_keys(keyspace.ref()));
+    if (database || !databases.chosen().empty()) continue;
+    FLUX_TRY(const bool is_used, has_keys(keyspace));
     if (!is_used) continue;
     return invalid_argument(
         fmt::format("keyspace {0} has keys, and Redis has numbers for its databases; name all that the "
@@ -73,24 +74,22 @@ Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const ctrl::State& state
 // Spares the user a backup that would end in a refusal.
 Status check_keyspaces(const backup::Target& target, const DatabaseMap& databases, Micros patience) {
   FLUX_TRY(const ctrl::State state, target.state(patience));
-  const auto has_keys = [&](api::KeyspaceRef keyspace) -> Result<bool> {
-    FLUX_TRY(const uint64_t keys, target.count(keyspace));
+  const auto has_keys = [&](const ctrl::Keyspace& keyspace) -> Result<bool> {
+    FLUX_TRY(const uint64_t keys, backup::count_user_keys(target, keyspace));
     return keys > 0;
   };
   return choose_keyspaces(state, databases, has_keys).status();
 }
 
-Result<std::map<KeyspaceId, uint64_t>> choose_keyspaces(const backup::Replay& replay, const DatabaseMap& databases) {
-  const std::vector<backup::Slice> slices = replay.slices();
-  return choose_keyspaces(replay.state(), databases, [&](api::KeyspaceRef keyspace) -> Result<bool> {
-    for (const backup::Slice& slice : slices) {
-      if (api::keyspace_at(slice.range.start).value_or(api::KeyspaceRef()) != keyspace) continue;
-      const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
-      if (it->valid()) return true;
-      FLUX_RETURN_IF_ERROR(it->status());
-    }
-    return false;
-  });
+// The etcd stores that have data, for which the file has no place.
+Result<std::vector<std::string>> omitted_stores(const backup::Replay& replay) {
+  std::vector<std::string> names;
+  for (const auto& [id, keyspace] : replay.state().config().keyspaces) {
+    if (!api::is_reserved(keyspace.name)) continue;
+    FLUX_TRY(const bool has_keys, backup::has_user_keys(replay, keyspace));
+    if (has_keys) names.push_back(keyspace.name);
+  }
+  return names;
 }
 
 // A backup has one cut through all groups, in which each transaction is whole.
@@ -177,7 +176,9 @@ class Export {
     FLUX_TRY(const backup::Inventory inventory, backup::read_inventory(*repository));
     FLUX_TRY(const backup::CutPlace cut, backup::find_cut(*repository, inventory, std::nullopt, std::nullopt));
     FLUX_TRY(const auto replay, backup::Replay::run(*repository, inventory, {.cut = cut.link}, {.scratch = dir}));
-    FLUX_TRY(chosen_, choose_keyspaces(*replay, databases));
+    const auto has_keys = [&](const ctrl::Keyspace& keyspace) { return backup::has_user_keys(*replay, keyspace); };
+    FLUX_TRY(chosen_, choose_keyspaces(replay->state(), databases, has_keys));
+    FLUX_TRY(const std::vector<std::string> stores, omitted_stores(*replay));
 
     FLUX_TRY(const uint64_t keys, write(*replay, libraries, *file));
     env::take_over_access(partial, options_.file);
@@ -193,9 +194,14 @@ class Export {
       text += fmt::format("\nThe file lacks the IDMP names and settings of {}: a producer's retry adds a second entry.",
                           tool::counted(with_producers_, "stream"));
     }
-    tell(
-        common_, "exported", text,
-        {{"keys", keys}, {"bytes", bytes_}, {"as_of_ms", cut.time.value()}, {"streams_without_idmp", with_producers_}});
+    for (const std::string& name : stores)
+      text += fmt::format("\nThe file lacks the etcd store {}; 'fluxkv backup create' saves that, too.", name);
+    tell(common_, "exported", text,
+         {{"keys", keys},
+          {"bytes", bytes_},
+          {"as_of_ms", cut.time.value()},
+          {"streams_without_idmp", with_producers_},
+          {"omitted_stores", boost::json::array(stores.begin(), stores.end())}});
     return {};
   }
 

@@ -14,28 +14,6 @@ namespace {
 constexpr Micros kGuardLooksEvery = Millis(100);
 constexpr Micros kGuardTimeout = Millis(3'000);
 
-struct ListedReplica {
-  bool is_import = false;
-  bool is_online = false;
-  int64_t lag_seconds = 0;
-};
-
-// Parses the lines "slave0:ip=HOST,port=0,state=online,offset=1,lag=0" of INFO.
-std::vector<ListedReplica> replicas_in(const std::map<std::string, std::string>& facts) {
-  std::vector<ListedReplica> replicas;
-  for (const auto& [name, line] : facts) {
-    if (!name.starts_with("slave") || !parse_integer(name.substr(5))) continue;
-    std::map<std::string, std::string> parts;
-    for (const absl::string_view part : absl::StrSplit(line, ',')) {
-      parts.insert(std::pair<std::string, std::string>(absl::StrSplit(part, absl::MaxSplits('=', 1))));
-    }
-    replicas.push_back({.is_import = parts["ip"] == ReplicaGuard::kAnnouncedHost,
-                        .is_online = parts["state"] == "online",
-                        .lag_seconds = parse_integer(parts["lag"]).value_or(0)});
-  }
-  return replicas;
-}
-
 bool is_online_import(const ListedReplica& replica) { return replica.is_import && replica.is_online; }
 
 Result<int64_t> read_number_setting(tool::RespClient& server, const std::string& name) {
@@ -46,6 +24,24 @@ Result<int64_t> read_number_setting(tool::RespClient& server, const std::string&
 }
 
 }  // namespace
+
+std::vector<ListedReplica> replicas_in(const std::map<std::string, std::string>& facts) {
+  std::vector<ListedReplica> replicas;
+  for (const auto& [name, line] : facts) {
+    if (!name.starts_with("slave") || !parse_integer(name.substr(5))) continue;
+    std::map<std::string, std::string> parts;
+    for (const absl::string_view part : absl::StrSplit(line, ',')) {
+      parts.insert(std::pair<std::string, std::string>(absl::StrSplit(part, absl::MaxSplits('=', 1))));
+    }
+    replicas.push_back(
+        {.address = fmt::format(fmt::runtime(parts["ip"].find(':') == std::string::npos ? "{}:{}" : "[{}]:{}"),
+                                parts["ip"], parts["port"]),
+         .is_import = parts["ip"] == ReplicaGuard::kAnnouncedHost,
+         .is_online = parts["state"] == "online",
+         .lag_seconds = parse_integer(parts["lag"]).value_or(0)});
+  }
+  return replicas;
+}
 
 Status ReplicaGuard::check() {
   Status objection;

@@ -18,6 +18,15 @@
 
 namespace flux::transfer {
 
+struct ListedReplica {
+  std::string address;  // HOST:PORT
+  bool is_import = false;
+  bool is_online = false;
+  int64_t lag_seconds = 0;
+};
+// Parses the lines "slave0:ip=HOST,port=0,state=online,offset=1,lag=0" of INFO.
+std::vector<ListedReplica> replicas_in(const std::map<std::string, std::string>& facts);
+
 class ReplicaGuard {
  public:
   // The host that a link announces. It has no address, so Sentinel does not list the link.

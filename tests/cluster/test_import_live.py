@@ -12,9 +12,10 @@ import redis
 from cluster import BIN, Cluster, free_ports, wait_for
 from test_import import refusal_of
 from test_job_queues import Application
+from test_programs import error_of
 from test_queues import create_keyspace_of_one_shard, move_shard
 from transfers import (LIBRARY, Follow, Source, assert_same, check_commands_are_followed, contents, fill,
-                       random_commands, raw_client)
+                       random_commands, raw_client, without)
 
 
 class Load:
@@ -195,6 +196,21 @@ def test_a_backlog_of_pops_and_a_sort_by_other_keys_are_followed():
             follow.process.send_signal(signal.SIGCONT)
             follow.cut_over()
             assert_same(contents(source.port), contents(cluster.nodes[0].resp))
+
+
+def test_a_cut_over_closes_the_replicas_of_the_source_or_names_them():
+    with Source() as master, Source() as replica, Source() as further, Source(*without("CONFIG")) as managed, \
+            Cluster(1) as cluster:
+        for server, above in ((replica, master), (further, replica), (managed, master)):
+            server.run(f"REPLICAOF 127.0.0.1 {above.port}")
+            wait_for("the replica", lambda each=server: b"link_status:up" in each.run("INFO replication"))
+        with Follow(cluster, master.address) as follow:
+            follow.wait_caught_up()
+            said = cluster.ctl("import", "--cut-over", *follow.dir)
+        assert f"{managed.address} is OPEN" in said and said.count("OPEN") == 1, said
+        for server in (further, replica):
+            server.run("REPLICAOF NO ONE")
+            assert "NOREPLICAS" in error_of(server.run, "SET key value")
 
 
 def test_a_replica_is_followed_in_its_database():
