@@ -546,6 +546,15 @@ bool Faults::reshape(size_t through, Rng& rng) {
   }
 }
 
+void Faults::freeze(Rng rng) {
+  using enum FaultKind;
+  std::vector<FaultKind> lasting = {kKill, kOneWay, kPartition, kDiskFull, kMemoryFull, kSlowDisk, kSlowLink};
+  std::erase_if(lasting, [this](FaultKind kind) { return !plan_.has(kind); });
+  if (!lasting.empty()) inject(lasting[rng.below(lasting.size())], rng);
+  stopped_ = true;
+  world_.say("all faults stand still");
+}
+
 void Faults::stop() {
   stopped_ = true;
   world_.say("all faults end");

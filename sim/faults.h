@@ -82,6 +82,8 @@ class Faults {
   Faults(World& world, Cluster& cluster, const FaultPlan& plan, Rng rng);
 
   void start();
+  // Injects one more fault of the plan, and then lets none begin or end until stop().
+  void freeze(Rng rng);
   // Ends all faults and repairs their effects: hosts start, links and disks work again.
   void stop();
   const FaultCounts& counts() const { return counts_; }

@@ -22,6 +22,8 @@ void add_pipeliner(Stage& stage, Rng rng, Actors& actors);
 void add_swapper(Stage& stage, Rng rng, Actors& actors);
 void add_tracking_client(Stage& stage, Rng rng, Actors& actors);
 void add_examiner(Stage& stage, Rng rng, Actors& actors);
+// It acts in its preparation, so the trial adds it when the faults stand still.
+void add_stopper(Stage& stage, Rng rng, Actors& actors);
 void add_hoarder(Stage& stage, Rng rng, Actors& actors);
 void add_tenant(Stage& stage, Rng rng, Actors& actors);
 void add_etcd_clients(Stage& stage, Rng rng, Actors& actors);

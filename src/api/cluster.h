@@ -366,6 +366,7 @@ struct ClusterChange {
   ClusterRequest request;
   // The configuration on which the operator based this request. The request is refused if there is a newer one. 0: any.
   ConfigNum expected;
+  bool is_preview = false;  // nothing changes, and the reply tells whether the controller would refuse
 };
 
 struct ClusterReply {

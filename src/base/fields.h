@@ -7,7 +7,7 @@
 //   variant           1 byte, place from 1      optional       bool, then the value if there is one
 //   another struct    its fields                string_view    as string; it points into what is read
 //
-// Some fields have another form: fixed(), from_zero(), flags(), nibbles(), or_none(), appended_text(). Signed integers
+// Some fields have another form: fixed(), from_zero(), flags(), nibbles(), or_none(), appended(). Signed integers
 // are zigzag varints. A double has its 8 bytes, and is never NaN.
 //
 // Each value has one spelling, and the reader refuses every other.
@@ -88,13 +88,14 @@ OrNoneField<T> or_none(T& value, std::type_identity_t<std::remove_const_t<T>> no
   return {value, none};
 }
 
-// A text that a later version has added at the very end of a format. If it is empty, it takes no byte.
+// A text, or a struct with empty(), that a later version has added at the very end of a format. If it is empty, it
+// takes no byte.
 template <typename Text>
 struct AppendedField {
   Text& value;
 };
 template <typename Text>
-AppendedField<Text> appended_text(Text& value) {
+AppendedField<Text> appended(Text& value) {
   return {value};
 }
 

@@ -1,6 +1,6 @@
 flux_library(doctor
   SOURCES cluster_findings.cc diagnosis.cc facts.cc node_findings.cc summary.cc wording.cc
-    stop_check.cc
+    quorum.cc stop_check.cc
   DEPS api base)
 
 flux_test(doctor

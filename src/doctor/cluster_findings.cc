@@ -184,20 +184,25 @@ void find_divergence(const Facts& facts, Findings& findings) {
   }
 }
 
-// Every agent must keep up. Of single backups, the newest one counts.
 void find_old_backup(const Facts& facts, Findings& findings) {
   const auto run = [&](std::string_view place) {
     return fmt::format("fluxkv backup run {} --key-file backup.key {}", place, connection_flags(facts, "--connect"));
   };
-  const api::BackupReport* newest = nullptr;
-  bool has_agent = false;
+  const auto [newest, incomplete] = backup_age_of(facts.upkeep);
+  for (const api::BackupReport* const report : incomplete) {
+    findings.push_back(
+        {.kind = "no_backup",
+         .severity = Severity::kWarning,
+         .title = fmt::format("Nothing can be restored from {}", report->place),
+         .cause =
+             "Its agent has no complete snapshots there. It may still be copying them, or the repository is too small, "
+             "or has lost objects; the agent's log tells which. If that backup has ended for good, run 'fluxctl backup "
+             "forget'.",
+         .command = "fluxctl backup status"});
+  }
   for (const auto& [id, report] : facts.upkeep.backups) {
-    if (report.complete_at != WallMillis() && (newest == nullptr || report.complete_at > newest->complete_at)) {
-      newest = &report;
-    }
-    if (!report.is_continuous) continue;
-    has_agent = true;
-    const Millis age = age_of(report.complete_at != WallMillis() ? report.complete_at : report.reported, facts);
+    if (!report.is_continuous || report.complete_at == WallMillis()) continue;
+    const Millis age = age_of(report.complete_at, facts);
     if (age <= kContinuousBackupAgeMax) continue;
     findings.push_back({.kind = "old_backup",
                         .severity = Severity::kWarning,
@@ -206,6 +211,7 @@ void find_old_backup(const Facts& facts, Findings& findings) {
                                  "good, run 'fluxctl backup forget'.",
                         .command = run(shell_word(report.place))});
   }
+  const bool has_agent = !incomplete.empty() || (newest != nullptr && newest->is_continuous);
   if (has_agent || (newest != nullptr && age_of(newest->complete_at, facts) <= kSingleBackupAgeMax)) return;
   findings.push_back(
       {.kind = newest != nullptr ? "old_backup" : "no_backup",

@@ -5,6 +5,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "doctor/stop_check.h"
+
 namespace flux::doctor {
 namespace {
 
@@ -65,6 +67,37 @@ TEST_F(DiagnosisTest, a_healthy_cluster_says_what_it_survives) {
   EXPECT_THAT(summary(), HasSubstr("any one node"));
   found(5);
   EXPECT_THAT(summary(), HasSubstr("any 2 nodes"));
+}
+
+TEST_F(DiagnosisTest, the_summary_and_the_check_before_a_stop_count_only_voters_that_can_commit) {
+  const std::function<void()> ailments[] = {
+      [this] { report(3).is_log_full = true; },
+      [this] { report(3).is_over_memory = true; },
+      [this] { report(3).halted[GroupId(1)] = "damage"; },
+      [this] { report(1).lags[NodeId(3)].micros = 9'000'000; },
+      [this] { report(3).peers.unreachable = {NodeId(2)}; },
+  };
+  for (const auto& ailment : ailments) {
+    found(3);
+    EXPECT_THAT(judge_stop(facts.cluster, facts.nodes, NodeId(1)).waits_for, IsEmpty());
+    ailment();
+    EXPECT_THAT(summary(), ::testing::ContainsRegex("stops if (one of )?n1"));
+    EXPECT_THAT(judge_stop(facts.cluster, facts.nodes, NodeId(1)).waits_for, ElementsAre(HasSubstr("n3 (it")));
+    EXPECT_THAT(judge_stop(facts.cluster, facts.nodes, NodeId(3)).waits_for, IsEmpty());
+  }
+}
+
+TEST_F(DiagnosisTest, if_all_disks_are_full_a_stop_needs_consent_and_no_wait) {
+  for (const size_t node : {1U, 2U, 3U}) report(node).is_log_full = true;
+  const StopVerdict verdict = judge_stop(facts.cluster, facts.nodes, NodeId(1));
+  EXPECT_THAT(verdict.waits_for, IsEmpty());
+  EXPECT_THAT(verdict.pauses, ElementsAre(HasSubstr("no new data")));
+}
+
+TEST_F(DiagnosisTest, an_agent_without_a_cut_is_no_backup) {
+  backup().complete_at = {};
+  backup().reported = facts.now;
+  EXPECT_THAT(kinds(), ElementsAre("no_backup"));
 }
 
 TEST_F(DiagnosisTest, a_site_counts_only_if_every_one_may_fail) {

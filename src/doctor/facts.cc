@@ -25,6 +25,20 @@ NodeId Facts::leader_of(const api::GroupView& group) const {
   return without_report;
 }
 
+BackupAge backup_age_of(const api::Upkeep& upkeep) {
+  BackupAge age;
+  for (const auto& [id, report] : upkeep.backups) {
+    if (report.complete_at == WallMillis()) {
+      if (report.is_continuous) age.incomplete.push_back(&report);
+    } else if (age.report == nullptr || report.is_continuous != age.report->is_continuous) {
+      if (age.report == nullptr || report.is_continuous) age.report = &report;
+    } else if (report.is_continuous == (report.complete_at < age.report->complete_at)) {
+      age.report = &report;
+    }
+  }
+  return age;
+}
+
 std::vector<NodeId> standbys_of(const api::ClusterView& cluster, const api::GroupView& group) {
   std::vector<NodeId> standbys;
   for (const api::NodeView& node : cluster.nodes) {

@@ -37,6 +37,14 @@ struct Facts {
   NodeId leader_of(const api::GroupView& group) const;
 };
 
+// Every agent must keep up. Of single backups, the newest one counts.
+struct BackupAge {
+  const api::BackupReport* report = nullptr;              // decides the age; null: no moment can be restored
+  std::vector<const api::BackupReport*> incomplete = {};  // of the agents that have no such moment
+};
+// The result points into `upkeep`.
+BackupAge backup_age_of(const api::Upkeep& upkeep);
+
 // The learners of a group that are standbys.
 std::vector<NodeId> standbys_of(const api::ClusterView& cluster, const api::GroupView& group);
 inline bool is_alive(const api::GroupView& group) { return group.state != "gone" && !group.voters.empty(); }

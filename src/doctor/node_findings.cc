@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/progress.h"
+#include "doctor/quorum.h"
 #include "doctor/rules.h"
 #include "doctor/wording.h"
 
@@ -14,7 +15,6 @@ constexpr uint64_t kDiskLowBytes = 1_GiB;
 constexpr uint64_t kSlowSyncUs = 50'000;
 // Half of the usual election timeout.
 constexpr Millis kLongTurn{150};
-constexpr Millis kLagMax{5'000};
 constexpr Millis kDay = std::chrono::hours(24);
 constexpr Millis kCertificateWarning = 30 * kDay;
 constexpr Millis kCertificateAlarm = 7 * kDay;
@@ -91,11 +91,11 @@ void find_in_certificate(const Facts& facts, const std::string& name, WallMillis
 }
 
 void find_in_settings(const std::string& name, const api::NodeReport& report, Findings& findings) {
-  if (!report.foreign_peers.empty()) {
+  if (!report.peers.foreign.empty()) {
     findings.push_back({.kind = "other_cluster",
                         .severity = Severity::kWarning,
                         .title = fmt::format("The settings of {} name a node of another cluster", name),
-                        .cause = fmt::format("The node says: {}.", report.foreign_peers),
+                        .cause = fmt::format("The node says: {}.", report.peers.foreign),
                         .command = "fluxctl node list"});
   }
   if (!report.exposure.empty()) {
@@ -170,12 +170,7 @@ void find_long_turn(const std::string& name, const api::NodeReport& report, Find
 }
 
 void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& findings) {
-  api::Lag worst;
-  for (const api::NodeAnswer& leader : facts.nodes) {
-    if (!leader.report) continue;
-    const auto lag = leader.report->lags.find(node.node);
-    if (lag != leader.report->lags.end() && lag->second.micros > worst.micros) worst = lag->second;
-  }
+  const api::Lag worst = lag_of(facts.nodes, node.node);
   const Millis age(worst.micros / 1'000);
   if (age < kLagMax) return;
   findings.push_back(
@@ -186,6 +181,24 @@ void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& finding
                             "is new. Otherwise its disk, processors or link are slower than the writes.",
                             bytes_text(worst.bytes)),
        .command = replace_command(node.name)});
+}
+
+// A link to a node that is down says nothing new.
+void find_broken_links(const Facts& facts, const api::NodeAnswer& node, const api::NodeReport& report,
+                       Findings& findings) {
+  std::vector<NodeId> others;
+  for (const NodeId other : report.peers.unreachable) {
+    if (facts.answers(other)) others.push_back(other);
+  }
+  if (others.empty()) return;
+  findings.push_back(
+      {.kind = "broken_link",
+       .severity = Severity::kWarning,
+       .title = fmt::format("{} has no link to {}", node.name, listed(facts, others)),
+       .cause =
+           "They all run, but cannot form a quorum with each other. That passes soon after a restart. Otherwise check "
+           "the firewall, the peer addresses and the certificates; the node's log has the error.",
+       .command = "fluxctl node list"});
 }
 
 // Several nodes may serve a store, and one finding is enough.
@@ -255,6 +268,7 @@ void find_in_nodes(const Facts& facts, Findings& findings) {
     find_in_memory(facts, node, report, findings);
     find_in_certificate(facts, node.name, report.certificate_expires, findings);
     find_lag(facts, node, findings);
+    find_broken_links(facts, node, report, findings);
     find_long_turn(node.name, report, findings);
     find_in_settings(node.name, report, findings);
     if (report.details) find_in_details(node.name, *report.details, findings);

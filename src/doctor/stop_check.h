@@ -1,13 +1,12 @@
 // Decides whether the cluster serves all requests without a node. Pure.
 #pragma once
 
-#include <map>
 #include <span>
 #include <string>
 #include <vector>
 
 #include "api/cluster.h"
-#include "api/replication.h"
+#include "api/survey.h"
 
 namespace flux::doctor {
 
@@ -17,8 +16,7 @@ struct StopVerdict {
   std::vector<std::string> pauses;     // obstacles that only an operator can remove
 };
 
-// `problems` has each node that was examined, with the reason why it is not ready, or an empty text.
-StopVerdict judge_stop(const api::ClusterView& cluster, std::span<const api::GroupReplication> leaders,
-                       const std::map<NodeId, std::string>& problems, NodeId stopped);
+// The reports must tell whether their nodes are ready.
+StopVerdict judge_stop(const api::ClusterView& cluster, std::span<const api::NodeAnswer> nodes, NodeId stopped);
 
 }  // namespace flux::doctor

@@ -5,38 +5,20 @@
 #include <map>
 #include <set>
 
+#include "doctor/quorum.h"
 #include "doctor/rules.h"
 #include "doctor/wording.h"
 
 namespace flux::doctor {
 namespace {
 
-using NodeSet = std::set<NodeId>;
-
-// The nodes whose replicas of the group run, without those that are `lost`.
-size_t running(const Facts& facts, GroupId group, const std::vector<NodeId>& nodes, const NodeSet& lost) {
-  return static_cast<size_t>(std::ranges::count_if(facts.nodes, [&](const api::NodeAnswer& each) {
-    const bool has_halted = each.report && each.report->halted.contains(group);
-    return each.answers && !has_halted && !lost.contains(each.node) && std::ranges::count(nodes, each.node) > 0;
-  }));
-}
-
 // How many more nodes every group can lose, whichever they are, once `lost` are gone. Negative: a group has stopped.
 int64_t spare_nodes(const Facts& facts, const NodeSet& lost) {
-  const api::ClusterView& cluster = facts.cluster;
-  const bool needs_one_standby = cluster.mode == ReplicationMode::kSemi || cluster.fence_after_ms != 0;
-  auto spare = static_cast<int64_t>(facts.nodes.size());
-  for (const api::GroupView& group : cluster.groups) {
+  int64_t spare = std::ssize(facts.nodes);
+  for (const api::GroupView& group : facts.cluster.groups) {
     if (!is_alive(group)) continue;
-    const auto need = [&](const std::vector<NodeId>& nodes, size_t needed) {
-      spare =
-          std::min(spare, static_cast<int64_t>(running(facts, group.id, nodes, lost)) - static_cast<int64_t>(needed));
-    };
-    need(group.voters, group.voters.size() / 2 + 1);
-    const std::vector<NodeId> standbys = standbys_of(facts.cluster, group);
-    if (standbys.empty()) continue;
-    if (cluster.mode == ReplicationMode::kFull) need(standbys, standbys.size());
-    if (needs_one_standby) need(standbys, 1);
+    const Quorum quorum(facts.cluster, facts.nodes, group);
+    spare = std::min({spare, quorum.spare_voters(lost), quorum.spare_standbys(lost)});
   }
   return spare;
 }
@@ -64,12 +46,14 @@ std::string what_it_survives(const Facts& facts) {
     return spare == 1 ? "and survives the loss of any one node"
                       : fmt::format("and survives the loss of any {} nodes", spare);
   }
+  if (spare < 0) return "but too few nodes can store new data";
   std::vector<NodeId> needed;
   for (const api::NodeAnswer& node : facts.nodes) {
     if (node.answers && spare_nodes(facts, {node.node}) < 0) needed.push_back(node.node);
   }
   const bool has_standbys = std::ranges::all_of(facts.cluster.groups, [&](const api::GroupView& group) {
-    return !is_alive(group) || running(facts, group.id, standbys_of(facts.cluster, group), {}) > 0;
+    return !is_alive(group) ||
+           !Quorum(facts.cluster, facts.nodes, group).able(standbys_of(facts.cluster, group), {}).empty();
   });
   return fmt::format("but stops if {}{} fails{}", needed.size() > 1 ? "one of " : "", listed(facts, needed),
                      has_standbys ? ", until an operator promotes a standby or changes the mode" : "");

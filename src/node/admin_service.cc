@@ -251,6 +251,7 @@ class LoopAdminService final : public api::AdminService {
     on_control_loop([this, change = std::move(change), done = std::move(done)]() mutable {
       const Result<ctrl::Command> command = to_command(change, *parts_.controller.cluster_state());
       if (!command.ok()) return back(std::move(done), api::ClusterReply{.status = command.status()});
+      if (change.is_preview) return preview(*command, std::move(done));
       if (std::holds_alternative<api::SettingChange>(command->body)) return try_setting(*command, std::move(done));
       parts_.upkeep.replication->prepare(*command, [this, command, done = std::move(done)](Status status) mutable {
         if (!status.ok()) return back(std::move(done), api::ClusterReply{.status = std::move(status)});
@@ -354,6 +355,15 @@ class LoopAdminService final : public api::AdminService {
   }
 
  private:
+  // REQUIRES: it runs on the controller's loop.
+  void preview(const ctrl::Command& command, api::ClusterReplyDone done) {
+    parts_.controller.catch_up([this, command, done = std::move(done)](Status status) mutable {
+      ctrl::State copy = parts_.controller.state();
+      if (status.ok()) status = ctrl::apply(copy, command).status;
+      back(std::move(done), api::ClusterReply{.status = std::move(status)});
+    });
+  }
+
   bool has_memory_engine() const { return shared_.options.engine == EngineKind::kMemory; }
 
   // Runs on the loop of the group's worker.

@@ -15,6 +15,7 @@
 #include "client/retry.h"
 #include "client/split.h"
 #include "node/control/shard_source.h"
+#include "types/etcd/sending.h"
 
 namespace flux::node {
 namespace {
@@ -409,8 +410,14 @@ void Router::send_to_leader(GroupId group, WaitingWrite write) {
 
 // --- Reads -----------------------------------------------------------------------------------------------------------
 
+// Before a whole restore loads anything, it makes sure that the cluster has no data.
+static bool passes_while_closed(const api::ReadRequest& request, const api::Upkeep& upkeep) {
+  return std::holds_alternative<api::CountRequest>(request.what) ||
+         (upkeep.restore && !upkeep.restore->is_loading && types::etcd::is_read_of_store(request));
+}
+
 void Router::read(const api::ReadRequest& request, api::ReadDone done) {
-  if (worker_.is_closed() && !std::holds_alternative<api::CountRequest>(request.what)) {
+  if (worker_.is_closed() && !passes_while_closed(request, *worker_.cluster_state()->upkeep)) {
     return answer_later(worker_.loop(), std::move(done), worker_.why_closed());
   }
   const client::RoutingMap& map = routes();

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "api/key_text.h"
 #include "api/system_keys.h"
 #include "server/listing.h"
 
@@ -160,10 +161,37 @@ class FactGatherer : public std::enable_shared_from_this<FactGatherer> {
   bool has_streams_ = false;
 };
 
+Result<doctor::StopVerdict> judge_by_survey(const api::ClusterView& view, std::vector<api::NodeAnswer> nodes,
+                                            const std::string& name, ClusterVersion version) {
+  NodeId stopped;
+  for (api::NodeAnswer& node : nodes) {
+    if (node.name == name || (stopped == kNobody && std::to_string(node.node.value()) == name)) stopped = node.node;
+    if (node.report && node.report->details) continue;
+    node.answers = true;
+    node.report = {.details = api::NodeDetails{
+                       .unready = version < kVersion3 ? "no answer, or an older release, which only fluxctl can judge"
+                                                      : "no answer"}};
+  }
+  if (stopped == kNobody) return Status(ErrorCode::kNotFound, "there is no node " + api::key_text(name));
+  return doctor::judge_stop(view, nodes, stopped);
+}
+
 }  // namespace
 
 void gather_facts(const LoopServices& services, absl::AnyInvocable<void(Result<doctor::Facts>)> done) {
   std::make_shared<FactGatherer>(services, std::move(done))->start();
+}
+
+void gather_stop_verdict(api::AdminService& admin, std::string node,
+                         absl::AnyInvocable<void(Result<doctor::StopVerdict>)> done) {
+  admin.cluster_part(
+      {}, 0, 0, [&admin, node = std::move(node), done = std::move(done)](Result<api::ClusterView> view) mutable {
+        if (!view.ok()) return done(view.status());
+        admin.survey({.readiness = true}, [&admin, view = *std::move(view), node, done = std::move(done)](
+                                              const Status& status, const api::Survey* survey) mutable {
+          done(survey != nullptr ? judge_by_survey(view, survey->nodes, node, admin.cluster_version()) : status);
+        });
+      });
 }
 
 }  // namespace flux::server

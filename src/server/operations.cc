@@ -6,11 +6,10 @@
 #include <tuple>
 
 #include "admin/operations.h"
-#include "api/key_text.h"
-#include "doctor/stop_check.h"
 #include "server/change_json.h"
 #include "server/dry_run.h"
 #include "server/etcd_operations.h"
+#include "server/gather_facts.h"
 
 namespace flux::server {
 namespace {
@@ -97,33 +96,12 @@ void list_quotas(const OperatorCall& call, const Nothing&, OperatorDone done) {
   done(admin::to_json(admin::QuotaList{admin.quotas()}));
 }
 
-Result<boost::json::object> judge_by_survey(const api::ClusterView& view, const api::Survey& survey,
-                                            const std::string& name, bool may_be_mixed) {
-  std::map<NodeId, std::string> problems;
-  std::vector<api::GroupReplication> leaders;
-  NodeId stopped;
-  for (const api::NodeAnswer& node : survey.nodes) {
-    if (node.name == name || (stopped == kNobody && std::to_string(node.node.value()) == name)) stopped = node.node;
-    if (may_be_mixed) problems[node.node] = "no answer, or an older release, which only fluxctl can judge";
-    if (!node.report || !node.report->details) continue;
-    problems[node.node] = node.report->details->unready;
-    leaders.insert(leaders.end(), node.report->led.begin(), node.report->led.end());
-  }
-  if (stopped == kNobody) return Status(ErrorCode::kNotFound, "there is no node " + api::key_text(name));
-  const doctor::StopVerdict verdict = doctor::judge_stop(view, leaders, problems, stopped);
-  return admin::to_json(admin::StopAnswer{verdict.waits_for, verdict.pauses});
-}
-
 void can_stop(const OperatorCall& call, const admin::StopQuestion& asked, OperatorDone done) {
-  api::AdminService& admin = *call.services.admin;
-  admin.cluster_part({}, 0, 0, [&admin, asked, done = std::move(done)](Result<api::ClusterView> view) mutable {
-    if (!view.ok()) return done(view.status());
-    admin.survey({.readiness = true}, [&admin, view = *std::move(view), asked, done = std::move(done)](
-                                          const Status& status, const api::Survey* survey) mutable {
-      done(survey != nullptr ? judge_by_survey(view, *survey, asked.node, admin.cluster_version() < kVersion3)
-                             : status);
-    });
-  });
+  gather_stop_verdict(*call.services.admin, asked.node,
+                      [done = std::move(done)](const Result<doctor::StopVerdict>& verdict) mutable {
+                        verdict.ok() ? done(admin::to_json(admin::StopAnswer{verdict->waits_for, verdict->pauses}))
+                                     : done(verdict.status());
+                      });
 }
 
 // --- Users -----------------------------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ namespace flux::golden {
 Samples samples_of_version_4() {
   return {
       {"identity", node::encode_identity({.pinned = kVersion4})},
-      {"report/foreign_peers", write_fields(api::NodeReport{.foreign_peers = "text"})},
+      {"report/peers", write_fields(api::NodeReport{.peers = {.foreign = "text", .unreachable = {NodeId(2)}}})},
   };
 }
 

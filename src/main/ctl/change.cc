@@ -104,7 +104,7 @@ Status run_change(const Common& common, const admin::Change& row, json::object b
   FLUX_TRY(const api::ClusterChange parsed, admin::parse_change(row, json::serialize(body)));
   if (row.needs_yes) {
     FLUX_TRY(const std::string what, warning ? warning(view, parsed.request) : fmt::format("{}.", row.summary));
-    FLUX_RETURN_IF_ERROR(confirm(options, what, view));
+    FLUX_RETURN_IF_ERROR(confirm(common, parsed.request, options, what, view));
   }
   return change(common, parsed.request, options, absl::StrReplaceAll(std::string(row.done), words));
 }
@@ -125,6 +125,20 @@ Status await_votes_of_drained(const Common& common) {
     }
     return std::string();
   });
+}
+
+// A preview must not promise what --yes refuses. Releases before 0.4.0 cannot tell.
+Status check_would_be_taken(const Common& common, const api::ClusterRequest& request, const ChangeOptions& options) {
+  const Result<std::string> answer =
+      ask(common, "POST", fmt::format("/preview/{}", admin::change_of(request).path),
+          json::serialize(admin::body_of({.request = request, .expected = ConfigNum(options.expect)})));
+  if (!answer.ok()) return answer.status().code() == ErrorCode::kNotFound ? Status() : answer.status();
+  boost::system::error_code error;
+  const json::value parsed = json::parse(*answer, error);
+  const std::string refusal = parsed.is_object() ? text(parsed.get_object(), "refusal") : "";
+  return refusal.empty()
+             ? Status()
+             : Status(ErrorCode::kPrecondition, "nothing was changed, and --yes would be refused: " + refusal);
 }
 
 std::string last_word(const admin::Change& row) { return std::string(row.path.substr(row.path.rfind('/') + 1)); }
@@ -162,7 +176,9 @@ void add_change_flags(CLI::App& command, ChangeOptions& options, ChangeFlags fla
   if (flags.wait) command.add_flag("--wait", options.wait, "Wait until the plan has ended, and show its progress");
 }
 
-Status confirm(const ChangeOptions& options, const std::string& what, const api::ClusterView& view) {
+Status confirm(const Common& common, const api::ClusterRequest& request, const ChangeOptions& options,
+               const std::string& what, const api::ClusterView& view) {
+  if (!options.yes) FLUX_RETURN_IF_ERROR(check_would_be_taken(common, request, options));
   fmt::print(stderr, "{}\n", what);
   if (options.yes) return {};
   return Status(

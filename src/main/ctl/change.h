@@ -24,7 +24,8 @@ struct ChangeFlags {
 void add_change_flags(CLI::App& command, ChangeOptions& options, ChangeFlags flags);
 
 // Shows what a change that cannot be undone will do. An error means that --yes was not given: nothing may be changed.
-Status confirm(const ChangeOptions& options, const std::string& what, const api::ClusterView& view);
+Status confirm(const Common& common, const api::ClusterRequest& request, const ChangeOptions& options,
+               const std::string& what, const api::ClusterView& view);
 
 // Sends the request, and returns the answer.
 Result<std::string> request_change(const Common& common, const api::ClusterRequest& request, uint64_t expect = 0);

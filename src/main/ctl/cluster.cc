@@ -207,7 +207,8 @@ Status replace_node(const Common& common, const NodeArguments& given) {
                  "becomes useless"
                : fmt::format("all of them will move to node {} ({}), then node {} leaves the cluster for ever", by,
                              node_name(view, by), id);
-  FLUX_RETURN_IF_ERROR(confirm(given.options, fmt::format("{}: {}.", holdings_of(view, id), fate), view));
+  FLUX_RETURN_IF_ERROR(confirm(common, api::ReplaceNode{id, by}, given.options,
+                               fmt::format("{}: {}.", holdings_of(view, id), fate), view));
   const std::string next =
       fmt::format(" Now start {} with an empty data directory and its usual settings.", node_name(view, id));
   return change(common, api::ReplaceNode{id, by}, given.options, "Replacing." + (by == id ? next : ""));

@@ -16,6 +16,7 @@ struct NodeHealth {
   std::string address;
   std::string problem;          // empty: the node is ready
   std::vector<GroupId> groups;  // of its replicas
+  bool is_disk_full = false;
 };
 
 // The first check that /readyz reports as failed.
@@ -37,6 +38,8 @@ NodeHealth examine_node(Common common, NodeHealth node) {
     return node;
   }
   node.name = status->name;
+  // Older releases tell it in no other way.
+  node.is_disk_full = std::ranges::count(status->warnings, "no space left on the disk of the log") > 0;
   if (ready->status != 200) node.problem = failed_check(ready->body);
   for (const api::GroupStatus& group : status->groups) node.groups.push_back(group.id);
   return node;
@@ -102,20 +105,28 @@ Result<doctor::StopVerdict> ask_cluster_about_stop(const Common& common, const s
 // Below cluster version 3, asks only what every release answers, because a rolling upgrade needs it.
 Result<doctor::StopVerdict> ask_about_stop(const Common& common, const api::ClusterView& view,
                                            const std::string& name) {
-  if (view.keyspaces.empty()) return doctor::judge_stop(view, {}, {}, kNobody);
+  if (view.keyspaces.empty()) return doctor::judge_stop(view, {}, kNobody);
   FLUX_TRY(const NodeId stopped, node_id(view, name));
   FLUX_TRY(const api::NodeStatus asked, node_status(common));
   if (asked.cluster_version >= kVersion3) return ask_cluster_about_stop(common, name);
   FLUX_TRY(const auto nodes, examine_nodes(common, view));
-  std::map<NodeId, std::string> problems;
   api::ReplicationStatus replication;
-  for (const api::NodeView& node : view.nodes) {
-    if (node.state != "removed" && nodes.contains(node.record.name))
-      problems[node.record.id] = nodes.at(node.record.name).problem;
-    if (node.record.id != stopped || node.role != api::NodeRole::kStandby) continue;
+  const auto is_stopped_standby = [&](const api::NodeView& node) {
+    return node.record.id == stopped && node.role == api::NodeRole::kStandby;
+  };
+  if (std::ranges::any_of(view.nodes, is_stopped_standby)) {
     FLUX_TRY(replication, tool::get_view<api::ReplicationStatus>(common, "/cluster/replication"));
   }
-  return doctor::judge_stop(view, replication.groups, problems, stopped);
+  std::vector<api::NodeAnswer> answers;
+  for (const api::NodeView& node : view.nodes) {
+    if (node.state == "removed" || !nodes.contains(node.record.name)) continue;
+    const NodeHealth& health = nodes.at(node.record.name);
+    answers.push_back({node.record.id, node.record.name, true,
+                       api::NodeReport{.is_log_full = health.is_disk_full,
+                                       .led = replication.groups,
+                                       .details = api::NodeDetails{.unready = health.problem}}});
+  }
+  return doctor::judge_stop(view, answers, stopped);
 }
 
 struct StopFlags {

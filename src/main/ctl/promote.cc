@@ -52,7 +52,7 @@ Status switch_over(const Common& common, const PromoteFlags& flags) {
     const bool stays = std::ranges::count(promoted, node.record.id) > 0;
     if (node.role == api::NodeRole::kVoter && node.state != "removed" && !stays) demoted.push_back(node.record.id);
   }
-  FLUX_RETURN_IF_ERROR(confirm(flags.change,
+  FLUX_RETURN_IF_ERROR(confirm(common, api::Promote{.nodes = promoted}, flags.change,
                                fmt::format("New voters: {}. New standbys: {}. No write is lost.",
                                            node_names(view, promoted), node_names(view, demoted)),
                                view));

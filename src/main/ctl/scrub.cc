@@ -177,7 +177,7 @@ Status repair_by_trust(const Common& common, const ScrubOptions& options) {
   const std::string replaced =
       replicas_that(view, record, [&](NodeId, uint64_t hash) { return hash != record.hashes.at(node); });
   FLUX_RETURN_IF_ERROR(confirm(
-      options.change,
+      common, api::TrustReplica{group->id, node}, options.change,
       fmt::format("The state of group {} on {} is replaced by that on {}.", *options.group, replaced, name), view));
   return change(common, api::TrustReplica{group->id, node}, options.change,
                 "The repair runs in the background: fluxctl scrub status");

@@ -76,6 +76,7 @@ std::string line_of(const Event& event) {
   const bool is_read = event.name == "read";
   std::string line = fmt::format("{}  {:8} {}", time, is_read ? "read" : text(change, "cause"), shown(change, "key"));
   if (change.contains("type")) return line + fields_text(change);
+  if (change.contains("value_size")) return line + fmt::format(" ({} bytes, not shown)", number(change, "value_size"));
   if (event.name == "set" || is_read) line += " = " + shown(change, "value");
   return line;
 }

@@ -48,9 +48,14 @@ constexpr Word<ctrl::BalanceMode> kModes[] = {
 constexpr Word<ctrl::PlanVerb> kVerbs[] = {
     {ctrl::PlanVerb::kPause, "pause"}, {ctrl::PlanVerb::kResume, "resume"}, {ctrl::PlanVerb::kCancel, "cancel"}};
 
+// That of the default keyspace, unless no group has so many voters, as after a failover to one standby.
 uint32_t default_replication(const ClusterState& cluster_state) {
   const ctrl::Keyspace* keyspace = cluster_state.config->keyspace(api::kDefaultKeyspaceName);
-  return keyspace != nullptr ? keyspace->replication : 1;
+  size_t voters_max = 1;
+  for (const auto& [id, group] : cluster_state.config->groups) {
+    if (group.state == ctrl::GroupState::kServing) voters_max = std::max(voters_max, group.voters.size());
+  }
+  return keyspace != nullptr ? std::min(keyspace->replication, static_cast<uint32_t>(voters_max)) : 1;
 }
 
 // Returns the number of shards of a new keyspace. By default each group gets as many as of the default keyspace.

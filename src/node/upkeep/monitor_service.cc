@@ -145,7 +145,12 @@ void MonitorService::complete(const api::SurveyRequest& request, api::NodeReport
   const bool has_version_3 = shared.all_nodes_support(kVersion3);
   report.has_old_rocksdb = engine_warning(shared.identity.engine) && has_version_3;
   if (!has_version_3) report.longest_turn.reset(), report.lacks_workers = false;
-  if (shared.all_nodes_support(kVersion4)) report.foreign_peers = shared.world.foreign_peers();
+  if (shared.all_nodes_support(kVersion4)) {
+    report.peers.foreign = shared.world.foreign_peers();
+    for (const NodeId peer : shared.registry.ids()) {
+      if (shared.registry.has_fault(peer)) report.peers.unreachable.insert(peer);
+    }
+  }
   if (!shared.options.exposure.ok()) report.exposure = shared.options.exposure.message();
   if (parts_.home().is_closed()) report.closed = parts_.home().why_closed().message();
   if (request.samples_after) report.samples = measurements_after(samples_, *request.samples_after);
