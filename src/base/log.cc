@@ -15,16 +15,16 @@ namespace flux::log {
 namespace {
 
 struct Sink {
-  std::mutex mutex;  // guards node, and keeps format and the logger's pattern alike
+  std::mutex mutex;  // guards node, and keeps format and the loggers' patterns alike
   Format format = Format::kText;
   std::string node;
   std::shared_ptr<spdlog::sinks::ringbuffer_sink_mt> recent =
       std::make_shared<spdlog::sinks::ringbuffer_sink_mt>(1'000);
-  std::shared_ptr<spdlog::logger> logger = make();
+  std::shared_ptr<spdlog::logger> logger = make(std::make_shared<spdlog::sinks::stderr_sink_mt>());
+  std::shared_ptr<spdlog::logger> recent_logger = make(recent);
 
-  std::shared_ptr<spdlog::logger> make() const {
-    auto sink = std::make_shared<spdlog::sinks::stderr_sink_mt>();
-    auto made = std::make_shared<spdlog::logger>("fluxkv", spdlog::sinks_init_list{std::move(sink), recent});
+  static std::shared_ptr<spdlog::logger> make(spdlog::sink_ptr sink) {
+    auto made = std::make_shared<spdlog::logger>("fluxkv", std::move(sink));
     made->set_level(spdlog::level::trace);
     made->flush_on(spdlog::level::trace);
     made->set_pattern("%Y-%m-%dT%H:%M:%S.%eZ %^%L%$ %v", spdlog::pattern_time_type::utc);
@@ -84,6 +84,19 @@ std::string json_escape(std::string_view text) {
   return out;
 }
 
+void write_both(Level level, std::string_view line, std::string_view recent_line) {
+  if (const Writer& writer = custom_writer()) return writer(level, line);
+  Sink& s = sink();
+  const std::lock_guard lock(s.mutex);
+  const auto text_of = [&s](std::string_view text) {
+    if (s.format == Format::kJson)
+      return fmt::format(R"("node":"{}","msg":"{}")", json_escape(s.node), json_escape(text));
+    return escape_controls(s.node.empty() ? std::string(text) : fmt::format("{} {}", s.node, text));
+  };
+  s.logger->log(to_spdlog(level), "{}", text_of(line));
+  s.recent_logger->log(to_spdlog(level), "{}", text_of(recent_line));
+}
+
 }  // namespace
 
 Result<Level> parse_level(std::string_view name) {
@@ -116,9 +129,10 @@ void set_format(Format format) {
   Sink& s = sink();
   const std::lock_guard lock(s.mutex);
   s.format = format;
-  s.logger->set_pattern(
-      format == Format::kJson ? R"({"ts":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l",%v})" : "%Y-%m-%dT%H:%M:%S.%eZ %^%L%$ %v",
-      spdlog::pattern_time_type::utc);
+  for (const auto& logger : {s.logger, s.recent_logger})
+    logger->set_pattern(format == Format::kJson ? R"({"ts":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l",%v})"
+                                                : "%Y-%m-%dT%H:%M:%S.%eZ %^%L%$ %v",
+                        spdlog::pattern_time_type::utc);
 }
 
 void set_writer(Writer writer) { custom_writer() = std::move(writer); }
@@ -135,17 +149,10 @@ std::string recent_lines() {
   return text;
 }
 
-void write(Level level, std::string_view line) {
-  if (const Writer& writer = custom_writer()) return writer(level, line);
-  Sink& s = sink();
-  std::string text;
-  const std::lock_guard lock(s.mutex);
-  if (s.format == Format::kJson) {
-    text = fmt::format(R"("node":"{}","msg":"{}")", json_escape(s.node), json_escape(line));
-  } else {
-    text = escape_controls(s.node.empty() ? std::string(line) : fmt::format("{} {}", s.node, line));
-  }
-  s.logger->log(to_spdlog(level), "{}", text);
+void write(Level level, std::string_view line) { write_both(level, line, line); }
+
+void write_quote(Level level, std::string_view head, std::string_view quote) {
+  if (enabled(level)) write_both(level, fmt::format("{}{}", head, quote), fmt::format("{}(left out)", head));
 }
 
 }  // namespace flux::log

@@ -39,6 +39,8 @@ void set_format(Format format);
 Level level();
 bool enabled(Level level);
 void write(Level level, std::string_view line);
+// For a line that quotes a user, and so may have values. recent_lines() has only `head`.
+void write_quote(Level level, std::string_view head, std::string_view quote);
 // The newest thousand lines of the process, as text.
 std::string recent_lines();
 

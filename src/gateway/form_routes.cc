@@ -49,7 +49,12 @@ Status add_body_fields(const http::Request& request, Fields& fields) {
 
 // The same write as one for /kv/{key}. The door has not seen a key in the body, but a node judges every write.
 Result<http::Request> to_write(const http::Request& request, bool has_value) {
-  http::Request write{.key = request.key, .query = request.query, .headers = request.headers, .trace = request.trace};
+  http::Request write{.key = request.key,
+                      .query = request.query,
+                      .headers = request.headers,
+                      .trace = request.trace,
+                      .principal = request.principal,
+                      .policy = request.policy};
   FLUX_RETURN_IF_ERROR(add_body_fields(request, write.query));
   if (auto key = write.query.extract("key")) write.key = std::move(key.mapped());
   if (!write.key || write.key->empty()) return invalid_argument("the field 'key' is missing or empty");

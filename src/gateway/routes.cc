@@ -10,6 +10,8 @@ namespace flux::gateway {
 namespace {
 
 namespace http = server::http;
+using server::kNoLine, server::kNoLogin;
+using enum server::Growth;
 
 // These paths are the same as on a node.
 constexpr std::string_view kNodePaths[] = {
@@ -52,44 +54,44 @@ http::Operations all_operations() {
                  .path = forms,
                  .what = "Returns the value of a key as JSON",
                  .handler = get_by_form,
-                 .command = "get",
+                 .policy = {"get", kNoLine, kAddsNothing},
                  .parameters = {kKey}});
   all.push_back({.method = "POST",
                  .path = forms,
                  .what = "Sets a key: the fields key and value, as a form or as JSON",
                  .handler = set_by_form,
-                 .command = "set",
+                 .policy = {"set", kNoLine, kAddsData},
                  .body_type = "application/json",
                  .body_bytes_max = kFormBytesMax});
   all.push_back({.method = "DELETE",
                  .path = forms,
                  .what = "Deletes a key",
                  .handler = delete_by_form,
-                 .command = "del",
+                 .policy = {"del", kNoLine, kAddsNothing},
                  .parameters = {kKey}});
   all.push_back({.method = "GET",
                  .path = "/rpc",
                  .what = "Lists the gRPC methods that can be called",
                  .handler = serve_rpc,
-                 .command = "flux.rpc"});
+                 .policy = {"flux.rpc", kNoLine, kAddsNothing}});
   all.push_back({.method = "POST",
                  .path = std::string(upstream::kRpcPath) + "{method}",
                  .what = "Calls a gRPC method, named as package.Service/Method, with its request as JSON",
                  .handler = serve_rpc,
-                 .command = "flux.rpc",
+                 .policy = {"flux.rpc", kNoLine, kAddsNothing},
                  .body_type = "application/json",
                  .body_bytes_max = kCallBytesMax});
   all.push_back({.method = "GET",
                  .path = "/health",
                  .what = "Answers while the process does",
                  .handler = get_health,
-                 .command = "",
+                 .policy = {kNoLogin, kNoLine, kAddsNothing},
                  .is_probe = true});
   all.push_back({.method = "GET",
                  .path = "/openapi.json",
                  .what = "This description",
                  .handler = get_description,
-                 .command = "ping"});
+                 .policy = {"ping", kNoLine, kAddsNothing}});
   return all;
 }
 

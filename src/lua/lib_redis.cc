@@ -128,7 +128,7 @@ int redis_log(lua_State* vm) {
   }
   // A script must not forge lines of the log.
   std::ranges::replace_if(line, [](char c) { return static_cast<uint8_t>(c) < ' '; }, ' ');
-  level == kLogWarning ? log::warn("a script says: {}", line) : log::info("a script says: {}", line);
+  log::write_quote(level == kLogWarning ? log::Level::kWarn : log::Level::kInfo, "a script says: ", line);
   return 0;
 }
 

@@ -137,9 +137,7 @@ std::string NodeSettings::text_of(const std::string& name, const Resolved& all) 
   const ProcessOptions& process = all.options.process;
   if (name == "max-memory" && !all.settings.given(name)) return std::to_string(process.node.memory_bytes_max);
   if (name == "max-clients") return std::to_string(std::min(process.connections_max, clients_fit_));
-  const std::string text = all.settings.get(name);
-  const size_t login_end = name == "trace-collector" ? text.rfind('@') : std::string::npos;
-  return login_end == std::string::npos ? text : "(hidden)" + text.substr(login_end);
+  return all.settings.shown(name);
 }
 
 const server::resp::Setting* NodeSettings::of_redis(std::string_view name) const {
@@ -263,7 +261,7 @@ Result<std::string> NodeSettings::try_out(const api::SettingChange& change) cons
       return invalid_argument(why);
   }
   const std::string_view source = then.settings.source(name);
-  if (beats_the_cluster(source)) return fmt::format("the {} wins, with '{}'", source, then.settings.get(name));
+  if (beats_the_cluster(source)) return fmt::format("the {} wins, with '{}'", source, then.settings.shown(name));
   if (source == "node" && change.node == kNobody)
     return fmt::format("the node's own stored '{}' wins", then.settings.get(name));
   const std::string value = text_of(name, then);

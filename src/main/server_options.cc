@@ -325,7 +325,7 @@ Result<ServerOptions> server_options(const Settings& settings, const Resources& 
   FLUX_TRY(options.process.tls, tls_options(settings));
   FLUX_TRY(options.process.tls.etcd, etcd_door_tls(settings));
   FLUX_TRY(options.process.traces, trace_options(settings, "fluxkv"));
-  for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.get(setting.name);
+  for (const Setting& setting : settings.known()) options.process.settings[setting.name] = settings.shown(setting.name);
   FLUX_TRY(options.log, log_options(settings));
   FLUX_RETURN_IF_ERROR(read_watching(settings, options.process));
   return options;

@@ -216,6 +216,18 @@ std::string Settings::get(const std::string& name) const {
   return setting->default_value;
 }
 
+std::string Settings::shown(const std::string& name) const {
+  std::string text = get(name);
+  const size_t scheme_end = text.find("://");
+  if (scheme_end == std::string::npos) return text;
+  const size_t host = scheme_end + 3;
+  const size_t host_end = std::min(text.find_first_of("/?#", host), text.size());
+  if (text.size() > host_end + 1) text.replace(host_end + 1, std::string::npos, "(hidden)");
+  if (const size_t login_end = text.rfind('@'); login_end != std::string::npos && login_end > host)
+    text.replace(host, login_end - host, "(hidden)");
+  return text;
+}
+
 std::string_view Settings::source(const std::string& name) const {
   if (flags_.contains(name)) return "flag";
   if (environment_.contains(name)) return "environment";

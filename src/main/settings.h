@@ -55,6 +55,8 @@ class Settings {
 
   // The value of a setting. REQUIRES: the name is known.
   std::string get(const std::string& name) const;
+  // The same for answers and bundles: of a URL only the scheme and the host, because the rest may have a token.
+  std::string shown(const std::string& name) const;
   bool given(const std::string& name) const { return source(name) != "default"; }
   // "flag", "environment", that of set_stored(), "file" or "default".
   std::string_view source(const std::string& name) const;

@@ -163,15 +163,14 @@ void test_user(const OperatorCall& call, const admin::UserTest& test, OperatorDo
 }
 
 template <typename Request, auto handler>
-OperatorRow operator_row(std::string_view method, std::string_view path, std::string_view grpc_method,
-                         std::string_view right, std::string_view summary,
-                         boost::json::object (*answer_schema)() = nullptr) {
+OperatorRow operator_row(std::string_view method, std::string_view path, std::string_view grpc_method, Policy policy,
+                         std::string_view summary, boost::json::object (*answer_schema)() = nullptr) {
   const auto run = [](const OperatorCall& call, std::string_view text, OperatorDone done) {
     if (call.services.access == nullptr) return done(Status(ErrorCode::kUnsupported, "ask a node"));
     const Result<Request> request = admin::parse_request<Request>(text);
     request.ok() ? handler(call, *request, std::move(done)) : done(request.status());
   };
-  return {method, path, grpc_method, right, summary, admin::schema_of<Request>, answer_schema, run};
+  return {method, path, grpc_method, policy, summary, admin::schema_of<Request>, answer_schema, run};
 }
 
 }  // namespace
@@ -180,38 +179,40 @@ std::span<const OperatorRow> operator_rows() {
   using admin::schema_of;
   using Exists = access::Access::Exists;
   static const OperatorRow kRows[] = {
-      operator_row<Nothing, list_audit>("GET", "/cluster/audit", "ListAudit", "acl|log",
-                                        "The newest lines of the audit streams of all nodes",
-                                        schema_of<admin::AuditStream>),
-      operator_row<Nothing, list_settings>("GET", "/cluster/settings", "ListSettings", "config|get",
-                                           "The settings of all nodes, and where their values come from",
-                                           schema_of<admin::SettingList>),
-      operator_row<Nothing, list_quotas>("GET", "/cluster/quotas", "ListQuotas", "info",
+      operator_row<Nothing, list_audit>(
+          "GET", "/cluster/audit", "ListAudit", {"acl|log", counted_line("ACL LOG"), kAddsNothing},
+          "The newest lines of the audit streams of all nodes", schema_of<admin::AuditStream>),
+      operator_row<Nothing, list_settings>(
+          "GET", "/cluster/settings", "ListSettings", {"config|get", kNoLine, kAddsNothing},
+          "The settings of all nodes, and where their values come from", schema_of<admin::SettingList>),
+      operator_row<Nothing, list_quotas>("GET", "/cluster/quotas", "ListQuotas", {"info", kNoLine, kAddsNothing},
                                          "The quotas of keyspaces, and their use", schema_of<admin::QuotaList>),
-      operator_row<Nothing, list_busy_keys>("GET", "/cluster/busy-keys", "ListBusyKeys", "monitor",
-                                            "The most requested keys; the nodes count for 15 seconds after each call",
-                                            schema_of<admin::BusyKeyList>),
-      operator_row<admin::StopQuestion, can_stop>("GET", "/cluster/can-stop", "CanStop", "info",
-                                                  "Whether the cluster serves all requests without a node",
-                                                  schema_of<admin::StopAnswer>),
-      operator_row<Nothing, list_etcd_stores>("GET", "/cluster/etcd", "ListEtcdStores", "info",
+      operator_row<Nothing, list_busy_keys>(
+          "GET", "/cluster/busy-keys", "ListBusyKeys", {"monitor", counted_line("debug/busy-keys"), kAddsNothing},
+          "The most requested keys; the nodes count for 15 seconds after each call", schema_of<admin::BusyKeyList>),
+      operator_row<admin::StopQuestion, can_stop>(
+          "GET", "/cluster/can-stop", "CanStop", {"info", kNoLine, kAddsNothing},
+          "Whether the cluster serves all requests without a node", schema_of<admin::StopAnswer>),
+      operator_row<Nothing, list_etcd_stores>("GET", "/cluster/etcd", "ListEtcdStores", {"info", kNoLine, kAddsNothing},
                                               "The etcd stores, and their clients at each node",
                                               schema_of<admin::EtcdStoreList>),
       operator_row<admin::EtcdQuestion, show_etcd_store>(
-          "GET", "/cluster/etcd/contents", "ShowEtcdStore", "flux.cluster",
+          "GET", "/cluster/etcd/contents", "ShowEtcdStore", {kAdministration, counted_line("etcd/keys"), kAddsNothing},
           "Some keys of an etcd store, without their values, and its first leases", schema_of<admin::EtcdContents>),
-      operator_row<admin::EtcdStoreName, bump_etcd_revision>("POST", "/etcd/bump", "BumpEtcdRevision", "flux.cluster",
-                                                             "Raises the revision of an etcd store, and compacts there",
-                                                             schema_of<admin::EtcdStore>),
-      operator_row<Nothing, list_users>("GET", "/users", "ListUsers", "acl|list",
+      operator_row<admin::EtcdStoreName, bump_etcd_revision>(
+          "POST", "/etcd/bump", "BumpEtcdRevision", {kAdministration, line_of_request("etcd/bump"), kAddsNothing},
+          "Raises the revision of an etcd store, and compacts there", schema_of<admin::EtcdStore>),
+      operator_row<Nothing, list_users>("GET", "/users", "ListUsers",
+                                        {"acl|list", counted_line("ACL LIST"), kAddsNothing},
                                         "The users and their rules, without their secrets"),
-      operator_row<admin::UserEdit, edit_user<Exists::kNo>>("POST", "/users/create", "CreateUser", "acl|setuser",
-                                                            "Creates a user"),
-      operator_row<admin::UserEdit, edit_user<Exists::kYes>>("POST", "/users/change", "ChangeUser", "acl|setuser",
+      operator_row<admin::UserEdit, edit_user<Exists::kNo>>(
+          "POST", "/users/create", "CreateUser", {"acl|setuser", line_of_request(), kAddsNothing}, "Creates a user"),
+      operator_row<admin::UserEdit, edit_user<Exists::kYes>>("POST", "/users/change", "ChangeUser",
+                                                             {"acl|setuser", line_of_request(), kAddsNothing},
                                                              "Adds rules to those of a user"),
-      operator_row<admin::UserName, remove_user>("POST", "/users/remove", "RemoveUser", "acl|deluser",
-                                                 "Removes a user"),
-      operator_row<admin::UserTest, test_user>("POST", "/users/test", "TestUser", "acl|dryrun",
+      operator_row<admin::UserName, remove_user>("POST", "/users/remove", "RemoveUser",
+                                                 {"acl|deluser", line_of_request(), kAddsNothing}, "Removes a user"),
+      operator_row<admin::UserTest, test_user>("POST", "/users/test", "TestUser", {"acl|dryrun", kNoLine, kAddsNothing},
                                                "Whether a user may run a command", schema_of<admin::UserVerdict>),
   };
   return kRows;

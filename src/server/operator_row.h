@@ -3,8 +3,7 @@
 
 #include <boost/json/object.hpp>
 
-#include "server/access/principal.h"
-#include "server/loop_services.h"
+#include "server/gate.h"
 
 namespace flux::server {
 
@@ -18,7 +17,7 @@ struct OperatorRow {
   std::string_view method;  // the fields of a GET are the parameters of its query
   std::string_view path;
   std::string_view grpc_method;
-  std::string_view right;  // a command of acl/commands.h, which the door checks
+  Policy policy;
   std::string_view summary;
   boost::json::object (*request_schema)();
   boost::json::object (*answer_schema)();  // null: any object

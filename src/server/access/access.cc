@@ -59,9 +59,8 @@ Status Access::users_unknown() {
 // --- Logins ----------------------------------------------------------------------------------------------------------
 
 // A login that has succeeded is recognized only from the same network. Otherwise others could guess without a delay.
-std::string Access::fingerprint(const Login& login) const {
-  const std::string text = fmt::format("{} {}:{}:{}", network_of(login.client.address), login.credentials.user.size(),
-                                       login.credentials.user, login.credentials.secret);
+std::string Access::fingerprint(std::string_view address, const Credentials& given) const {
+  const std::string text = fmt::format("{} {}:{}:{}", network_of(address), given.user.size(), given.user, given.secret);
   std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
   unsigned size = 0;
   HMAC(EVP_sha256(), process_key_.data(), static_cast<int>(process_key_.size()),
@@ -78,7 +77,7 @@ void Access::log_in(env::Loop& loop, Credentials credentials, Client client, std
                                              .done = std::move(done),
                                              .mark = {},
                                              .account = {}});
-  login->mark = fingerprint(*login);
+  login->mark = fingerprint(login->client.address, login->credentials);
   const std::shared_ptr<const UserTable> users = table();
   {
     std::unique_lock lock(mutex_);
@@ -182,14 +181,19 @@ void Access::answer(Login& login, const Result<AccountPtr>& result) {
 
 void Access::refuse(Login& login) {
   const MonoTime now = login.loop->now();
-  delays_.failed(login.client.address, now);
   const std::string user = login.credentials.user.substr(0, kObjectBytesMax);
   note_refusal({.object = std::string(login.way), .user = user, .client = login.client.details, .when = now});
+  note_failed_login(*login.loop, {login.account != nullptr ? user : "", login.client.address, {}, login.client.door});
+  answer(login, wrong_secret());
+}
+
+void Access::note_failed_login(env::Loop& loop, Client by, std::string details) {
+  delays_.failed(by.address, loop.now());
   ++failed_logins_;
   // A name that no user has may be a password in the wrong place.
-  const Client by{login.account != nullptr ? user : "(no such user)", login.client.address, {}, login.client.door};
-  AuditLine(audit_, login.loop->wall_now(), by, "login", {}, Repeats::kCountedRefusals).end_as("denied");
-  answer(login, wrong_secret());
+  if (by.user.empty()) by.user = "(no such user)";
+  AuditLine(audit_, loop.wall_now(), std::move(by), "login", std::move(details), Repeats::kCountedRefusals)
+      .end_as("denied");
 }
 
 // --- Changes ---------------------------------------------------------------------------------------------------------

@@ -55,6 +55,15 @@ class Access {
   using LoggedIn = absl::AnyInvocable<void(Result<AccountPtr>)>;
   void log_in(env::Loop& loop, Credentials credentials, Client client, std::string_view way, LoggedIn done);
 
+  // For a door with users of its own. Returns how long a login must wait before it is checked; nullopt: it is refused.
+  std::optional<Micros> take_login_turn(std::string_view address, const Credentials& given, MonoTime now) {
+    return delays_.trusts(fingerprint(address, given)) ? Micros(0) : delays_.take_turn(address, now);
+  }
+  void note_login(std::string_view address, const Credentials& given) { delays_.trust(fingerprint(address, given)); }
+  // Counts and records a wrong secret, and delays the next logins from that address. The client's user is empty if no
+  // user has the name that was given.
+  void note_failed_login(env::Loop& loop, Client by, std::string details = {});
+
   // Changes a user by the modifiers of ACL SETUSER, or creates him. `done` runs later on `loop`.
   using Done = absl::AnyInvocable<void(Status)>;
   enum class Exists : uint8_t { kMaybe, kNo, kYes };  // the change fails otherwise
@@ -81,7 +90,7 @@ class Access {
   void refuse(Login& login);
   // Answers a login, and those that have waited for the same answer.
   void answer(Login& login, const Result<AccountPtr>& result);
-  std::string fingerprint(const Login& login) const;
+  std::string fingerprint(std::string_view address, const Credentials& given) const;
   static void propose(const std::shared_ptr<Change>& change);
 
   const api::UserSource& source_;

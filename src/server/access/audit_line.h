@@ -37,6 +37,9 @@ class AuditLine {
   void add_details(std::string_view more) {
     if (act_ != nullptr) act_->details += more;
   }
+  void set_user(std::string_view name) {
+    if (act_ != nullptr) act_->by.user = name;
+  }
   // Only the first of these calls counts. The message of an error stays out, because it may quote a secret.
   void end(const Status& status) {
     if (act_ != nullptr) end_as(outcome_of(status));

@@ -51,4 +51,15 @@ void LoginDelays::failed(std::string_view client, MonoTime now) {
   address.last_failure = now;
 }
 
+void LoginDelays::trust(std::string fingerprint) {
+  const std::lock_guard lock(mutex_);
+  if (trusted_.size() >= kAddressesMax) trusted_.clear();
+  trusted_.insert(std::move(fingerprint));
+}
+
+bool LoginDelays::trusts(const std::string& fingerprint) {
+  const std::lock_guard lock(mutex_);
+  return trusted_.contains(fingerprint);
+}
+
 }  // namespace flux::server::access

@@ -5,6 +5,7 @@
 #include <map>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -26,6 +27,9 @@ class LoginDelays {
   // Returns how long a login from `client` (HOST:PORT) must wait for its turn; nullopt: too many wait already.
   std::optional<Micros> take_turn(std::string_view client, MonoTime now);
   void failed(std::string_view client, MonoTime now);
+  // For doors that check every login anew. One that has succeeded should not wait for the failures of a neighbour.
+  void trust(std::string fingerprint);
+  bool trusts(const std::string& fingerprint);
 
  private:
   struct Address {
@@ -37,6 +41,7 @@ class LoginDelays {
 
   std::mutex mutex_;
   std::map<std::string, Address> addresses_;  // guarded by mutex_
+  std::set<std::string> trusted_;             // guarded by mutex_
 };
 
 // The part of a client's address that one person cannot change at will: an IPv4 address, or the /64 network of an IPv6

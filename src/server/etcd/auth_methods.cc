@@ -27,6 +27,7 @@ void conclude(const CallPtr& call, rpc::CallStatus status, std::string fields = 
   });
 }
 
+// Checks the right once more, because the rules may have changed while a password was hashed.
 void change_rules(const CallPtr& call, absl::FunctionRef<rpc::CallStatus(Rules&)> edit) {
   if (!call->log_in_as_root()) return;
   Rules rules = call->context().logins.rules();
@@ -48,7 +49,7 @@ void handle_change(const CallPtr& call) {
 template <typename Request, rpc::CallStatus (*edit)(const Request&, const std::string&, Rules&)>
 void handle_change_with_password(const CallPtr& call) {
   Request request;
-  if (!call->parse(request) || !call->log_in_as_root()) return;
+  if (!call->parse(request)) return;
   if (!request.hashedpassword().empty())
     return call->fail(Error{rpc::Code::kInvalidArgument, "a password cannot be given as a hash"});
   hash_slowly(
@@ -83,19 +84,41 @@ std::string hash_of_user(const Rules& rules, const std::string& name) {
   return user != rules.users.end() ? user->second.hash : "";
 }
 
+// The refusal is final once the store has confirmed the loop's rules.
+void refuse_login(const CallPtr& call, const std::string& name) {
+  call->ask(store::ReadHead(), [call, name](store::Nothing&) {
+    const Context& context = call->context();
+    access::Client by = context.client_of(call->exchange()->caller());
+    by.user = context.logins.rules().users.contains(name) ? name : "";
+    if (access::Access* const access = context.services.access)
+      access->note_failed_login(context.loop, std::move(by), context.store_text());
+    call->fail(errors::kLoginFailed);
+  });
+}
+
 void handle_authenticate(const CallPtr& call) {
   etcdpb::AuthenticateRequest request;
   if (!call->parse(request)) return;
-  const Rules& rules = call->context().logins.rules();
+  Context& context = call->context();
+  const Rules& rules = context.logins.rules();
   if (!rules.is_enabled) return conclude(call, errors::kAuthDisabled);
   const std::vector<std::string> hashes = {hash_of_user(rules, request.name())};
   etcdpb::AuthenticateResponse response;
-  if (!hashes.front().empty()) response.set_token(rules.make_token(request.name(), call->context().loop.wall_now()));
-  hash_slowly(
-      call, [hashes, password = request.password()] { return access::is_known_password(password, hashes); },
-      [call, fields = response.SerializeAsString()](bool is_right) {
-        is_right ? conclude(call, {}, fields) : conclude(call, errors::kLoginFailed);
-      });
+  if (!hashes.front().empty()) response.set_token(rules.make_token(request.name(), context.loop.wall_now()));
+  access::Access* const access = context.services.access;
+  const std::string& address = call->exchange()->caller().address;
+  // The hash stands for the user, so an old password is trusted no longer.
+  const access::Credentials given{.user = hashes.front(), .secret = request.password()};
+  const auto take = [=, fields = response.SerializeAsString(), name = request.name()](bool is_right) {
+    if (!is_right) return refuse_login(call, name);
+    if (access != nullptr) access->note_login(address, given);
+    conclude(call, {}, fields);
+  };
+  const auto check = [=] { hash_slowly(call, [=] { return access::is_known_password(given.secret, hashes); }, take); };
+  const std::optional<Micros> wait =
+      access != nullptr ? access->take_login_turn(address, given, context.loop.now()) : Micros(0);
+  if (!wait) return call->fail(errors::kTooManyRequests);
+  *wait == Micros(0) ? check() : void(context.loop.call_after(*wait, context.lifetime.guard(check)));
 }
 
 // --- Users
@@ -141,7 +164,6 @@ void handle_user_get(const CallPtr& call) {
 }
 
 void handle_user_list(const CallPtr& call) {
-  if (!call->log_in_as_root()) return;
   etcdpb::AuthUserListResponse response;
   for (const auto& [name, user] : call->context().logins.rules().users) response.add_users(name);
   conclude(call, {}, response.SerializeAsString());
@@ -199,15 +221,14 @@ void handle_role_get(const CallPtr& call) {
 }
 
 void handle_role_list(const CallPtr& call) {
-  if (!call->log_in_as_root()) return;
   etcdpb::AuthRolesResponse response;
   for (const auto& [name, permissions] : call->context().logins.rules().roles) response.add_roles(name);
   conclude(call, {}, response.SerializeAsString());
 }
 
 template <typename Request, rpc::CallStatus (*edit)(const Request&, Rules&)>
-Method change_method(std::string_view path, std::string_view route) {
-  return method<Request, etcdpb::HeaderResponse>(path, route, handle_change<Request, edit>);
+Method change_method(std::string_view path, std::string_view route, const Policy& policy) {
+  return method<Request, etcdpb::HeaderResponse>(path, route, policy, handle_change<Request, edit>);
 }
 
 }  // namespace
@@ -215,29 +236,48 @@ Method change_method(std::string_view path, std::string_view route) {
 Methods auth_methods() {
   using namespace etcdpb;  // NOLINT(google-build-using-namespace)
   return {
-      change_method<EmptyRequest, enable>("/etcdserverpb.Auth/AuthEnable", "auth/enable"),
-      change_method<EmptyRequest, disable>("/etcdserverpb.Auth/AuthDisable", "auth/disable"),
-      method<EmptyRequest, AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", "auth/status", handle_auth_status),
+      change_method<EmptyRequest, enable>("/etcdserverpb.Auth/AuthEnable", "auth/enable",
+                                          {kEtcdRoot, line_for_each("etcd auth enable"), kAddsNothing}),
+      change_method<EmptyRequest, disable>("/etcdserverpb.Auth/AuthDisable", "auth/disable",
+                                           {kEtcdRoot, line_for_each("etcd auth disable"), kAddsNothing}),
+      method<EmptyRequest, AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", "auth/status",
+                                               {kNoLogin, kNoLine, kAddsNothing}, handle_auth_status),
       method<AuthenticateRequest, AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", "auth/authenticate",
+                                                        {kNoLogin, line_of_request("login"), kAddsNothing},
                                                         handle_authenticate),
       method<AuthUserAddRequest, HeaderResponse>("/etcdserverpb.Auth/UserAdd", "auth/user/add",
+                                                 {kEtcdRoot, line_for_each("etcd user add"), kAddsNothing},
                                                  handle_change_with_password<AuthUserAddRequest, add_user>),
       method<AuthUserChangePasswordRequest, HeaderResponse>(
           "/etcdserverpb.Auth/UserChangePassword", "auth/user/changepw",
+          {kEtcdRoot, line_for_each("etcd user passwd"), kAddsNothing},
           handle_change_with_password<AuthUserChangePasswordRequest, change_password>),
-      change_method<AuthUserRequest, delete_user>("/etcdserverpb.Auth/UserDelete", "auth/user/delete"),
-      change_method<AuthUserGrantRoleRequest, grant_role>("/etcdserverpb.Auth/UserGrantRole", "auth/user/grant"),
-      change_method<AuthUserRevokeRoleRequest, revoke_role>("/etcdserverpb.Auth/UserRevokeRole", "auth/user/revoke"),
-      method<AuthUserRequest, AuthRolesResponse>("/etcdserverpb.Auth/UserGet", "auth/user/get", handle_user_get),
-      method<EmptyRequest, AuthUserListResponse>("/etcdserverpb.Auth/UserList", "auth/user/list", handle_user_list),
-      change_method<AuthRoleAddRequest, add_role>("/etcdserverpb.Auth/RoleAdd", "auth/role/add"),
-      change_method<AuthRoleRequest, delete_role>("/etcdserverpb.Auth/RoleDelete", "auth/role/delete"),
-      change_method<AuthRoleGrantPermissionRequest, grant_permission>("/etcdserverpb.Auth/RoleGrantPermission",
-                                                                      "auth/role/grant"),
-      change_method<AuthRoleRevokePermissionRequest, revoke_permission>("/etcdserverpb.Auth/RoleRevokePermission",
-                                                                        "auth/role/revoke"),
-      method<AuthRoleRequest, AuthRoleGetResponse>("/etcdserverpb.Auth/RoleGet", "auth/role/get", handle_role_get),
-      method<EmptyRequest, AuthRolesResponse>("/etcdserverpb.Auth/RoleList", "auth/role/list", handle_role_list),
+      change_method<AuthUserRequest, delete_user>("/etcdserverpb.Auth/UserDelete", "auth/user/delete",
+                                                  {kEtcdRoot, line_for_each("etcd user delete"), kAddsNothing}),
+      change_method<AuthUserGrantRoleRequest, grant_role>(
+          "/etcdserverpb.Auth/UserGrantRole", "auth/user/grant",
+          {kEtcdRoot, line_for_each("etcd user grant-role"), kAddsNothing}),
+      change_method<AuthUserRevokeRoleRequest, revoke_role>(
+          "/etcdserverpb.Auth/UserRevokeRole", "auth/user/revoke",
+          {kEtcdRoot, line_for_each("etcd user revoke-role"), kAddsNothing}),
+      method<AuthUserRequest, AuthRolesResponse>("/etcdserverpb.Auth/UserGet", "auth/user/get",
+                                                 {kRightsOfRequest, kNoLine, kAddsNothing}, handle_user_get),
+      method<EmptyRequest, AuthUserListResponse>("/etcdserverpb.Auth/UserList", "auth/user/list",
+                                                 {kEtcdRoot, kNoLine, kAddsNothing}, handle_user_list),
+      change_method<AuthRoleAddRequest, add_role>("/etcdserverpb.Auth/RoleAdd", "auth/role/add",
+                                                  {kEtcdRoot, line_for_each("etcd role add"), kAddsNothing}),
+      change_method<AuthRoleRequest, delete_role>("/etcdserverpb.Auth/RoleDelete", "auth/role/delete",
+                                                  {kEtcdRoot, line_for_each("etcd role delete"), kAddsNothing}),
+      change_method<AuthRoleGrantPermissionRequest, grant_permission>(
+          "/etcdserverpb.Auth/RoleGrantPermission", "auth/role/grant",
+          {kEtcdRoot, line_for_each("etcd role grant-permission"), kAddsNothing}),
+      change_method<AuthRoleRevokePermissionRequest, revoke_permission>(
+          "/etcdserverpb.Auth/RoleRevokePermission", "auth/role/revoke",
+          {kEtcdRoot, line_for_each("etcd role revoke-permission"), kAddsNothing}),
+      method<AuthRoleRequest, AuthRoleGetResponse>("/etcdserverpb.Auth/RoleGet", "auth/role/get",
+                                                   {kRightsOfRequest, kNoLine, kAddsNothing}, handle_role_get),
+      method<EmptyRequest, AuthRolesResponse>("/etcdserverpb.Auth/RoleList", "auth/role/list",
+                                              {kEtcdRoot, kNoLine, kAddsNothing}, handle_role_list),
   };
 }
 

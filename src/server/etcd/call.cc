@@ -1,17 +1,62 @@
 #include "server/etcd/call.h"
 
 namespace flux::server::etcd {
+namespace {
 
-void Call::start(Context& context, ExchangePtr exchange, std::string_view request, Handler handler) {
+// The fields of a request that has no values, without its password.
+std::string fields_of(const Method& method, const std::string& bytes) {
+  const std::unique_ptr<google::protobuf::Message> request(method.request->New());
+  if (!request->ParseFromString(bytes)) return {};
+  request->DiscardUnknownFields();
+  for (const char* const name : {"password", "hashedPassword"}) {
+    if (const auto* const field = request->GetDescriptor()->FindFieldByName(name))
+      request->GetReflection()->ClearField(request.get(), field);
+  }
+  return request->ShortDebugString();
+}
+
+}  // namespace
+
+void Call::start(Context& context, ExchangePtr exchange, std::string_view request, const Method& method,
+                 Handler handler) {
   if (request.size() > context.options.tuning.request_bytes_max) return exchange->finish(errors::kRequestTooLarge);
   if (exchange->caller().wants_leader && !context.facts.has_leader) return exchange->finish(errors::kNoLeader);
-  std::make_shared<Call>(context, std::move(exchange), request, std::move(handler))->run();
+  if (handler == nullptr) handler = method.handle;
+  std::make_shared<Call>(context, std::move(exchange), request, method, std::move(handler))->run();
 }
 
 void Call::run() {
   context_.logins.check_keyspace();
   rules_ = context_.logins.revision();
+  const Policy& policy = method_.policy;
+  if (policy.right.kind() == kEtcdRoot && !log_in_as_root()) return;
+  if (policy.right.kind() == kAnyUser && log_in() == nullptr) return;
+  if (policy.audit.kind == AuditRule::Kind::kEach || policy.audit.kind == AuditRule::Kind::kCounted)
+    audit(policy.audit);
   handler_(shared_from_this());
+}
+
+void Call::audit(const AuditRule& rule, std::string_view details) {
+  access::AuditLine& line = exchange_->line();
+  access::Client by = context_.client_of(exchange_->caller());
+  // The handler runs again by newer rules, which may know the user.
+  if (line) return line.set_user(by.user);
+  line = begin_line(rule, context_.audit_log(), context_.loop.wall_now(), std::move(by));
+  const std::string fields = details.empty() ? fields_of(method_, request_) : std::string(details);
+  line.add_details((fields.empty() ? "" : fields + " ") + context_.store_text());
+}
+
+void Call::fail(rpc::CallStatus why) {
+  if (why.code == rpc::Code::kPermissionDenied && !exchange_->line()) {
+    const std::string action(method_.policy.audit.action);
+    context_.audit_refusal(exchange_->caller(), action.empty() ? "etcd " + std::string(method_.route) : action);
+  }
+  exchange_->fail(std::move(why));
+}
+
+bool Call::check_room() {
+  FLUX_CHECK(method_.policy.growth == kAddsData, "{}", method_.path);
+  return context_.is_over_quota() ? (fail(errors::kNoSpace), false) : true;
 }
 
 void Call::run_with_new_rules() {

@@ -1,21 +1,43 @@
 // A request while its handler works on it. If the handler has judged the client's rights by old rules, it runs again.
 #pragma once
 
-#include <google/protobuf/message_lite.h>
+#include <google/protobuf/message.h>
 
 #include "server/etcd/context.h"
+#include "server/gate.h"
 
 namespace flux::server::etcd {
 
 class Call;
 using CallPtr = std::shared_ptr<Call>;
 
+// The receiver gets the messages of the client's stream. It must not keep the exchange alive. Null: it has ended.
+using Receive = std::unique_ptr<rpc::Receiver> (*)(Context& context, const ExchangePtr& exchange);
+
+struct Method {
+  std::string_view path;   // for gRPC
+  std::string_view route;  // for JSON, after "/v3/"; empty: none
+  Policy policy;
+  const google::protobuf::Message* request;
+  const google::protobuf::Message* response;
+  // One of these two is set. A receiver passes each of its requests through the gate itself.
+  void (*handle)(const CallPtr& call) = nullptr;
+  Receive receive = nullptr;
+  bool answers_stream = false;
+};
+
 class Call final : public std::enable_shared_from_this<Call> {
  public:
   using Handler = std::function<void(const CallPtr&)>;
-  static void start(Context& context, ExchangePtr exchange, std::string_view request, Handler handler);
-  Call(Context& context, ExchangePtr exchange, std::string_view request, Handler handler)
-      : context_(context), exchange_(std::move(exchange)), request_(request), handler_(std::move(handler)) {}
+  // The handler runs if the method's policy is met. Null: that of the method.
+  static void start(Context& context, ExchangePtr exchange, std::string_view request, const Method& method,
+                    Handler handler = nullptr);
+  Call(Context& context, ExchangePtr exchange, std::string_view request, const Method& method, Handler handler)
+      : context_(context),
+        exchange_(std::move(exchange)),
+        request_(request),
+        method_(method),
+        handler_(std::move(handler)) {}
 
   Context& context() const { return context_; }
   const ExchangePtr& exchange() const { return exchange_; }
@@ -25,6 +47,12 @@ class Call final : public std::enable_shared_from_this<Call> {
   const Rights* log_in();
   bool log_in_as_root();
   bool check_right(bool has_it);
+  // For a request that adds data.
+  bool check_room();
+
+  // Begins a line of the audit stream, with the fields of the request unless it has `details`. REQUIRES: log_in() has
+  // succeeded.
+  void audit(const AuditRule& rule, std::string_view details = {});
 
   // Ends the call with an error that follows from the rules, unless there are newer ones.
   void deny(rpc::CallStatus why);
@@ -74,7 +102,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   // Ends the call with a response, which gets the header.
   void answer(const google::protobuf::MessageLite& response) { answer(response.SerializeAsString()); }
   void answer(std::string_view fields = {});
-  void fail(rpc::CallStatus why) { exchange_->fail(std::move(why)); }
+  void fail(rpc::CallStatus why);
 
  private:
   MonoTime deadline() const { return exchange_->caller().deadline; }
@@ -90,6 +118,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   Context& context_;
   const ExchangePtr exchange_;
   const std::string request_;
+  const Method& method_;
   const Handler handler_;
   std::optional<uint64_t> rules_;  // the revision by which the handler runs
   size_t held_bytes_ = 0;

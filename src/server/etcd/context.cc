@@ -37,4 +37,17 @@ std::string Context::header(int64_t revision, Term term) const {
   return header;
 }
 
+access::Client Context::client_of(const Caller& caller) const {
+  const Rules& rules = logins.rules();
+  std::string user = caller.token.empty() || !rules.is_enabled ? caller.certified_name
+                                                               : rules.user_of_token(caller.token, {}).value_or("");
+  return {user.empty() ? "(no login)" : std::move(user), caller.address, {}, "etcd"};
+}
+
+void Context::audit_refusal(const Caller& caller, std::string action) const {
+  access::AuditLine(audit_log(), loop.wall_now(), client_of(caller), std::move(action), store_text(),
+                    access::Repeats::kCountedRefusals)
+      .end_as("denied");
+}
+
 }  // namespace flux::server::etcd

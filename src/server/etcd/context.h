@@ -50,6 +50,12 @@ struct Context {
   std::string header(int64_t revision, Term term) const;
   bool is_over_quota() const { return options.tuning.quota_bytes != 0 && facts.bytes > options.tuning.quota_bytes; }
 
+  // For the audit stream.
+  access::AuditLog* audit_log() const { return services.access != nullptr ? services.access->audit_log() : nullptr; }
+  access::Client client_of(const Caller& caller) const;
+  std::string store_text() const { return "in store " + options.keyspace; }
+  void audit_refusal(const Caller& caller, std::string action) const;
+
   const LoopServices services;
   env::Loop& loop;
   const DoorOptions& options;

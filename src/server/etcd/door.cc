@@ -30,7 +30,7 @@ class GrpcExchange final : public Exchange {
   }
   void append(std::string_view bytes) override { call_->append(bytes); }
   void flush() override { call_->flush(); }
-  void finish(rpc::CallStatus status) override { call_->finish(std::move(status)); }
+  void end(rpc::CallStatus status) override { call_->finish(std::move(status)); }
   bool is_writable() const override { return call_->is_writable(); }
   void when_writable(env::Task task) override { call_->when_writable(std::move(task)); }
 
@@ -57,7 +57,7 @@ rpc::Methods grpc_methods(Context& context) {
     rpc::Method& method = methods[std::string(each.path)];
     if (each.handle != nullptr) {
       method.take = [=, &context](const rpc::CallPtr& call, std::string_view request) {
-        Call::start(context, exchange_of(call), request, each.handle);
+        Call::start(context, exchange_of(call), request, each);
       };
     } else {
       method.receive = [=, &context](rpc::Call& call) { return each.receive(context, exchange_of(&call)); };

@@ -4,6 +4,12 @@
 
 namespace flux::server::etcd {
 
+std::string outcome_of(const rpc::CallStatus& status) {
+  if (is_ok(status)) return "ok";
+  if (status.code == rpc::Code::kPermissionDenied) return "denied";
+  return (status.message == rpc::CallStatus(errors::kTimedOut).message ? "unknown: " : "failed: ") + status.message;
+}
+
 rpc::CallStatus status_of(const Status& status) {
   switch (status.code()) {
     case ErrorCode::kOk:

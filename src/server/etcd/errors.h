@@ -57,6 +57,8 @@ inline constexpr Error kPermissionNotGranted{kFailedPrecondition, "permission is
 }  // namespace errors
 
 inline bool is_ok(const rpc::CallStatus& status) { return status.code == rpc::Code::kOk; }
+// For the audit stream.
+std::string outcome_of(const rpc::CallStatus& status);
 rpc::CallStatus status_of(const Status& status);
 rpc::CallStatus status_of(types::etcd::Refusal refusal);
 

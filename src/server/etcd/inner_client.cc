@@ -25,7 +25,7 @@ class InnerExchange final : public Exchange {
       take_ = nullptr, failed_ = nullptr;
   }
   void flush() override {}
-  void finish(rpc::CallStatus status) override {
+  void end(rpc::CallStatus status) override {
     if (std::exchange(take_, nullptr) != nullptr)
       later([failed = std::exchange(failed_, nullptr), status] { failed(status); });
   }
@@ -56,7 +56,7 @@ void InnerClient::call(std::string_view path, const google::protobuf::MessageLit
     return context.loop.post(context.lifetime.guard([done, response] { done(response); })), true;
   };
   Call::start(context_, std::make_shared<InnerExchange>(context_, caller, nullptr, take, failed_),
-              request.SerializeAsString(), method_at(path).handle);
+              request.SerializeAsString(), method_at(path));
 }
 
 void InnerClient::txn(const etcdpb::TxnRequest& request,

@@ -268,7 +268,7 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
     go_on();
   }
   void flush() override {}
-  void finish(rpc::CallStatus status) override {
+  void end(rpc::CallStatus status) override {
     if (!is_open()) return;
     if (!method_.answers_stream && is_ok(status)) waiting_.push_back(std::exchange(message_, {}));
     end_ = std::move(status);
@@ -292,7 +292,7 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
     if (!is_open()) return;
     if (!requests.ok())
       return open_connection()->send_error({rpc::Code::kInvalidArgument, requests.status().message()});
-    if (method_.handle != nullptr) return Call::start(context_, shared_from_this(), requests->front(), method_.handle);
+    if (method_.handle != nullptr) return Call::start(context_, shared_from_this(), requests->front(), method_);
     const std::unique_ptr<rpc::Receiver> receiver = method_.receive(context_, shared_from_this());
     if (receiver == nullptr) return;
     for (const std::string& request : *requests) receiver->on_message(request);

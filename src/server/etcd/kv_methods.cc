@@ -54,6 +54,16 @@ const store::Put* only_put_of(const store::Txn& txn) {
                                                                 : nullptr;
 }
 
+// As FLUSHDB does.
+bool deletes_all(const store::Txn& txn) {
+  bool does = false;
+  txn.for_each_step([&](const store::Step& step) {
+    const auto* const deletion = std::get_if<store::Delete>(&step);
+    does = does || (deletion != nullptr && deletion->range.is_open() && deletion->range.key == store::Range::all().key);
+  });
+  return does;
+}
+
 // Runs a transaction, completes the lists that its steps return, and then answers.
 class TxnCall final : public std::enable_shared_from_this<TxnCall> {
  public:
@@ -76,8 +86,9 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
  private:
   void send(const store::Txn& txn) {
     const uint16_t number = txn.number();
-    if (number == store::Txn::kPutting && call_->context().is_over_quota())
-      return call_->context().facts.lacks_space = true, call_->fail(errors::kNoSpace);
+    if (number == store::Txn::kPutting && !call_->check_room()) return void(call_->context().facts.lacks_space = true);
+    if (number != store::Txn::kReading && deletes_all(txn))
+      call_->audit(line_for_each("etcd del"), is_plain_ ? "all keys" : "all keys, if a transaction took that branch,");
     call_->set_serializable(is_serializable(request_));
     const store::Put* const put = only_put_of(txn);
     if (put == nullptr || !Joiner<store::Put>::takes(*put))
@@ -201,7 +212,7 @@ void answer_when_freed(const CallPtr& call, const store::Head& head) {
 
 void handle_compact(const CallPtr& call) {
   etcdpb::CompactionRequest request;
-  if (!call->parse(request) || !call->log_in_as_root()) return;
+  if (!call->parse(request)) return;
   // The operator of a full store compacts it to get space, and should not wait a minute for that.
   const bool frees_now = request.physical() || call->context().facts.lacks_space;
   call->ask(store::Compact{request.revision(), frees_now}, [call, frees_now](store::Nothing&) {
@@ -214,12 +225,18 @@ void handle_compact(const CallPtr& call) {
 Methods kv_methods() {
   using namespace etcdpb;  // NOLINT(google-build-using-namespace)
   return {
-      method<RangeRequest, RangeResponse>("/etcdserverpb.KV/Range", "kv/range", handle_range),
-      method<PutRequest, PutResponse>("/etcdserverpb.KV/Put", "kv/put", handle_put),
+      method<RangeRequest, RangeResponse>("/etcdserverpb.KV/Range", "kv/range",
+                                          {kRightsOfRequest, kNoLine, kAddsNothing}, handle_range),
+      method<PutRequest, PutResponse>("/etcdserverpb.KV/Put", "kv/put", {kRightsOfRequest, kNoLine, kAddsData},
+                                      handle_put),
       method<DeleteRangeRequest, DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", "kv/deleterange",
+                                                      {kRightsOfRequest, line_of_request(), kAddsNothing},
                                                       handle_delete_range),
-      method<TxnRequest, TxnResponse>("/etcdserverpb.KV/Txn", "kv/txn", handle_txn),
-      method<CompactionRequest, HeaderResponse>("/etcdserverpb.KV/Compact", "kv/compaction", handle_compact),
+      method<TxnRequest, TxnResponse>("/etcdserverpb.KV/Txn", "kv/txn",
+                                      {kRightsOfRequest, line_of_request(), kAddsData}, handle_txn),
+      method<CompactionRequest, HeaderResponse>("/etcdserverpb.KV/Compact", "kv/compaction",
+                                                {kEtcdRoot, counted_line("etcd compaction"), kAddsNothing},
+                                                handle_compact),
   };
 }
 

@@ -10,9 +10,9 @@ constexpr int64_t kLeaseSecondsMin = 2;
 
 void handle_grant(const CallPtr& call) {
   etcdpb::LeaseGrantRequest request;
-  if (!call->parse(request) || call->log_in() == nullptr) return;
+  if (!call->parse(request)) return;
   if (request.ttl() > store::kLeaseSecondsMax) return call->fail(errors::kLongLease);
-  if (call->context().is_over_quota()) return call->fail(errors::kNoSpace);
+  if (!call->check_room()) return;
   const store::Grant grant{
       .id = request.id() != 0 ? request.id() : static_cast<int64_t>(call->context().options.entropy() >> 1 | 1),
       .seconds = std::max(request.ttl(), kLeaseSecondsMin)};
@@ -81,8 +81,7 @@ void add_leases(const CallPtr& call, etcdpb::LeaseLeasesResponse response,
 }
 
 void handle_leases(const CallPtr& call) {
-  if (call->log_in() != nullptr)
-    call->ask(store::ReadLeases(), [call](const auto& leases) { add_leases(call, {}, leases); });
+  call->ask(store::ReadLeases(), [call](const auto& leases) { add_leases(call, {}, leases); });
 }
 
 // The renewals that arrive during one command share the next.
@@ -110,7 +109,8 @@ class KeepAliveStream final : public std::enable_shared_from_this<KeepAliveStrea
     const auto end = waiting_.begin() + static_cast<ptrdiff_t>(std::min(waiting_.size(), kRenewalsMax));
     const store::Renew renew{{waiting_.begin(), end}};
     waiting_.erase(waiting_.begin(), end);
-    Call::start(context_, exchange_, {}, [self = shared_from_this(), renew](const CallPtr& call) {
+    static const Method& kMethod = method_at("/etcdserverpb.Lease/LeaseKeepAlive");
+    Call::start(context_, exchange_, {}, kMethod, [self = shared_from_this(), renew](const CallPtr& call) {
       if (call->log_in() == nullptr) return;
       call->check_leases(renew.ids, [self, call, renew] {
         call->ask(renew,
@@ -147,12 +147,17 @@ std::unique_ptr<rpc::Receiver> receive_keep_alive(Context& context, const Exchan
 Methods lease_methods() {
   using namespace etcdpb;  // NOLINT(google-build-using-namespace)
   return {
-      method<LeaseGrantRequest, LeaseResponse>("/etcdserverpb.Lease/LeaseGrant", "lease/grant", handle_grant),
-      method<LeaseRequest, HeaderResponse>("/etcdserverpb.Lease/LeaseRevoke", "lease/revoke", handle_revoke),
-      method<LeaseRequest, LeaseResponse>("/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive", receive_keep_alive),
+      method<LeaseGrantRequest, LeaseResponse>("/etcdserverpb.Lease/LeaseGrant", "lease/grant",
+                                               {kAnyUser, kNoLine, kAddsData}, handle_grant),
+      method<LeaseRequest, HeaderResponse>("/etcdserverpb.Lease/LeaseRevoke", "lease/revoke",
+                                           {kRightsOfRequest, kNoLine, kAddsNothing}, handle_revoke),
+      method<LeaseRequest, LeaseResponse>("/etcdserverpb.Lease/LeaseKeepAlive", "lease/keepalive",
+                                          {kRightsOfRequest, kNoLine, kAddsNothing}, receive_keep_alive),
       method<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>("/etcdserverpb.Lease/LeaseTimeToLive", "lease/timetolive",
+                                                              {kRightsOfRequest, kNoLine, kAddsNothing},
                                                               handle_time_to_live),
-      method<EmptyRequest, LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases", "lease/leases", handle_leases),
+      method<EmptyRequest, LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases", "lease/leases",
+                                                {kAnyUser, kNoLine, kAddsNothing}, handle_leases),
   };
 }
 

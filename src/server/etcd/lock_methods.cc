@@ -245,14 +245,20 @@ void handle_observe(const CallPtr& call) {
 Methods lock_methods() {
   using namespace etcdpb;  // NOLINT(google-build-using-namespace)
   return {
-      method<LockRequest, LockResponse>("/v3lockpb.Lock/Lock", "lock/lock", handle_lock),
-      method<UnlockRequest, HeaderResponse>("/v3lockpb.Lock/Unlock", "lock/unlock", handle_unlock),
+      method<LockRequest, LockResponse>("/v3lockpb.Lock/Lock", "lock/lock", {kRightsOfRequest, kNoLine, kAddsData},
+                                        handle_lock),
+      method<UnlockRequest, HeaderResponse>("/v3lockpb.Lock/Unlock", "lock/unlock",
+                                            {kRightsOfRequest, kNoLine, kAddsNothing}, handle_unlock),
       method<CampaignRequest, CampaignResponse>("/v3electionpb.Election/Campaign", "election/campaign",
-                                                handle_campaign),
-      method<ProclaimRequest, HeaderResponse>("/v3electionpb.Election/Proclaim", "election/proclaim", handle_proclaim),
-      method<ResignRequest, HeaderResponse>("/v3electionpb.Election/Resign", "election/resign", handle_resign),
-      method<LeaderRequest, LeaderResponse>("/v3electionpb.Election/Leader", "election/leader", handle_leader),
-      method<LeaderRequest, LeaderResponse>("/v3electionpb.Election/Observe", "election/observe", handle_observe, true),
+                                                {kRightsOfRequest, kNoLine, kAddsData}, handle_campaign),
+      method<ProclaimRequest, HeaderResponse>("/v3electionpb.Election/Proclaim", "election/proclaim",
+                                              {kRightsOfRequest, kNoLine, kAddsData}, handle_proclaim),
+      method<ResignRequest, HeaderResponse>("/v3electionpb.Election/Resign", "election/resign",
+                                            {kRightsOfRequest, kNoLine, kAddsNothing}, handle_resign),
+      method<LeaderRequest, LeaderResponse>("/v3electionpb.Election/Leader", "election/leader",
+                                            {kRightsOfRequest, kNoLine, kAddsNothing}, handle_leader),
+      method<LeaderRequest, LeaderResponse>("/v3electionpb.Election/Observe", "election/observe",
+                                            {kRightsOfRequest, kNoLine, kAddsNothing}, handle_observe, true),
   };
 }
 

@@ -67,7 +67,7 @@ void handle_status(const CallPtr& call) {
 
 void handle_move_leader(const CallPtr& call) {
   etcdpb::MoveLeaderRequest request;
-  if (!call->parse(request) || !call->log_in_as_root()) return;
+  if (!call->parse(request)) return;
   with_cluster(call, [call, target = request.targetid()](const api::ClusterView&, const api::GroupView& group) {
     if (group.leader != call->context().options.node) return call->fail(errors::kNotLeader);
     const auto voter = std::ranges::find(group.voters, target, [](NodeId node) { return uint64_t{node.value()}; });
@@ -82,7 +82,7 @@ void handle_move_leader(const CallPtr& call) {
 
 // Freed history needs no further step.
 void handle_defragment(const CallPtr& call) {
-  if (call->log_in_as_root()) call->ask(store::ReadHead(), [call](store::Nothing&) { call->answer(); });
+  call->ask(store::ReadHead(), [call](store::Nothing&) { call->answer(); });
 }
 
 // The alarm only tells that the last put lacked space. It refuses nothing, and ends with the next put that has space.
@@ -93,6 +93,7 @@ void handle_alarm(const CallPtr& call) {
     return call->fail(Error{rpc::Code::kUnimplemented, "an alarm cannot be raised"});
   const bool disarms = request.action() == etcdpb::AlarmRequest::DEACTIVATE;
   if (disarms && !call->log_in_as_root()) return;
+  if (disarms) call->audit(line_for_each("etcd alarm disarm"));
   call->ask(store::ReadHead(), [call, disarms](store::Nothing&) {
     std::atomic<bool>& lacks_space = call->context().facts.lacks_space;
     etcdpb::AlarmResponse response;
@@ -115,26 +116,39 @@ void handle_health_check(const CallPtr& call) {
 
 Methods maintenance_methods() {
   using namespace etcdpb;  // NOLINT(google-build-using-namespace)
-  const auto plain = [](std::string_view path, std::string_view route, void (*handle)(const CallPtr&)) {
-    return method<EmptyRequest, HeaderResponse>(path, route, handle);
+  const auto plain = [](std::string_view path, std::string_view route, const Policy& policy,
+                        void (*handle)(const CallPtr&)) {
+    return method<EmptyRequest, HeaderResponse>(path, route, policy, handle);
   };
   return {
       method<EmptyRequest, MemberListResponse>("/etcdserverpb.Cluster/MemberList", "cluster/member/list",
-                                               handle_member_list),
-      plain("/etcdserverpb.Cluster/MemberAdd", "cluster/member/add", refuse_member_change),
-      plain("/etcdserverpb.Cluster/MemberRemove", "cluster/member/remove", refuse_member_change),
-      plain("/etcdserverpb.Cluster/MemberUpdate", "cluster/member/update", refuse_member_change),
-      plain("/etcdserverpb.Cluster/MemberPromote", "cluster/member/promote", refuse_member_change),
-      method<EmptyRequest, StatusResponse>("/etcdserverpb.Maintenance/Status", "maintenance/status", handle_status),
-      method<MoveLeaderRequest, HeaderResponse>("/etcdserverpb.Maintenance/MoveLeader",
-                                                "maintenance/transfer-leadership", handle_move_leader),
-      plain("/etcdserverpb.Maintenance/Defragment", "maintenance/defragment", handle_defragment),
-      method<AlarmRequest, AlarmResponse>("/etcdserverpb.Maintenance/Alarm", "maintenance/alarm", handle_alarm),
-      method<EmptyRequest, HashKVResponse>("/etcdserverpb.Maintenance/Hash", "maintenance/hash", handle_hash),
-      method<HashKVRequest, HashKVResponse>("/etcdserverpb.Maintenance/HashKV", "maintenance/hashkv", handle_hash),
+                                               {kNoLogin, kNoLine, kAddsNothing}, handle_member_list),
+      plain("/etcdserverpb.Cluster/MemberAdd", "cluster/member/add", {kNoLogin, kNoLine, kAddsNothing},
+            refuse_member_change),
+      plain("/etcdserverpb.Cluster/MemberRemove", "cluster/member/remove", {kNoLogin, kNoLine, kAddsNothing},
+            refuse_member_change),
+      plain("/etcdserverpb.Cluster/MemberUpdate", "cluster/member/update", {kNoLogin, kNoLine, kAddsNothing},
+            refuse_member_change),
+      plain("/etcdserverpb.Cluster/MemberPromote", "cluster/member/promote", {kNoLogin, kNoLine, kAddsNothing},
+            refuse_member_change),
+      method<EmptyRequest, StatusResponse>("/etcdserverpb.Maintenance/Status", "maintenance/status",
+                                           {kNoLogin, kNoLine, kAddsNothing}, handle_status),
+      method<MoveLeaderRequest, HeaderResponse>(
+          "/etcdserverpb.Maintenance/MoveLeader", "maintenance/transfer-leadership",
+          {kEtcdRoot, line_for_each("etcd move-leader"), kAddsNothing}, handle_move_leader),
+      plain("/etcdserverpb.Maintenance/Defragment", "maintenance/defragment",
+            {kEtcdRoot, line_for_each("etcd defrag"), kAddsNothing}, handle_defragment),
+      method<AlarmRequest, AlarmResponse>("/etcdserverpb.Maintenance/Alarm", "maintenance/alarm",
+                                          {kRightsOfRequest, line_of_request("etcd alarm disarm"), kAddsNothing},
+                                          handle_alarm),
+      method<EmptyRequest, HashKVResponse>("/etcdserverpb.Maintenance/Hash", "maintenance/hash",
+                                           {kEtcdRoot, kNoLine, kAddsNothing}, handle_hash),
+      method<HashKVRequest, HashKVResponse>("/etcdserverpb.Maintenance/HashKV", "maintenance/hashkv",
+                                            {kEtcdRoot, kNoLine, kAddsNothing}, handle_hash),
       method<EmptyRequest, SnapshotResponse>("/etcdserverpb.Maintenance/Snapshot", "maintenance/snapshot",
+                                             {kEtcdRoot, line_for_each("etcd snapshot save"), kAddsNothing},
                                              handle_snapshot, true),
-      plain("/grpc.health.v1.Health/Check", "", handle_health_check),
+      plain("/grpc.health.v1.Health/Check", "", {kNoLogin, kNoLine, kAddsNothing}, handle_health_check),
   };
 }
 

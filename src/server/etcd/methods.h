@@ -9,29 +9,17 @@
 
 namespace flux::server::etcd {
 
-// The receiver gets the messages of the client's stream. It must not keep the exchange alive. Null: it has ended.
-using Receive = std::unique_ptr<rpc::Receiver> (*)(Context& context, const ExchangePtr& exchange);
-
-struct Method {
-  std::string_view path;   // for gRPC
-  std::string_view route;  // for JSON, after "/v3/"; empty: none
-  const google::protobuf::Message* request;
-  const google::protobuf::Message* response;
-  // One of these two is set.
-  void (*handle)(const CallPtr& call) = nullptr;
-  Receive receive = nullptr;
-  bool answers_stream = false;
-};
 using Methods = std::vector<Method>;
 
 template <typename Request, typename Response>
-Method method(std::string_view path, std::string_view route, void (*handle)(const CallPtr&),
+Method method(std::string_view path, std::string_view route, const Policy& policy, void (*handle)(const CallPtr&),
               bool answers_stream = false) {
-  return {path, route, &Request::default_instance(), &Response::default_instance(), handle, nullptr, answers_stream};
+  return {path,   route,   policy,        &Request::default_instance(), &Response::default_instance(),
+          handle, nullptr, answers_stream};
 }
 template <typename Request, typename Response>
-Method method(std::string_view path, std::string_view route, Receive receive) {
-  return {path, route, &Request::default_instance(), &Response::default_instance(), nullptr, receive, true};
+Method method(std::string_view path, std::string_view route, const Policy& policy, Receive receive) {
+  return {path, route, policy, &Request::default_instance(), &Response::default_instance(), nullptr, receive, true};
 }
 
 // Passes the messages of a client to a handler with on_message() and on_end(), as long as that lives.

@@ -95,14 +95,13 @@ void add_to_hash(const CallPtr& call, uint32_t hash, const store::KeyPage& page)
 }  // namespace
 
 void handle_snapshot(const CallPtr& call) {
-  if (!call->log_in_as_root()) return;
   call->ask(store::ReadRules(),
             [call](const std::string& rules) { std::make_shared<SnapshotSender>(call)->start(rules); });
 }
 
 void handle_hash(const CallPtr& call) {
   etcdpb::HashKVRequest request;
-  if (!call->parse(request) || !call->log_in_as_root()) return;
+  if (!call->parse(request)) return;
   call->ask(
       store::ReadKeys{
           .range = store::Range::all(), .revision = std::max<int64_t>(request.revision(), 0), .counts = false},

@@ -209,6 +209,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     const Rights* const rights = is_new ? context_.logins.identify(exchange_->caller(), why)
                                         : context_.logins.identify_again(exchange_->caller(), why);
     if (rights != nullptr && rights->allows(Use::kRead, keys.range())) return {};
+    if (why.code == rpc::Code::kPermissionDenied) context_.audit_refusal(exchange_->caller(), "etcd watch");
     const std::string_view code = why.code == rpc::Code::kUnauthenticated    ? "Unauthenticated"
                                   : why.code == rpc::Code::kPermissionDenied ? "PermissionDenied"
                                                                              : "InvalidArgument";
@@ -308,7 +309,8 @@ std::unique_ptr<rpc::Receiver> receive_watch(Context& context, const ExchangePtr
 }  // namespace
 
 Methods watch_methods() {
-  return {method<etcdpb::WatchRequest, etcdpb::WatchResponse>("/etcdserverpb.Watch/Watch", "watch", receive_watch)};
+  return {method<etcdpb::WatchRequest, etcdpb::WatchResponse>(
+      "/etcdserverpb.Watch/Watch", "watch", {kRightsOfRequest, kNoLine, kAddsNothing}, receive_watch)};
 }
 
 }  // namespace flux::server::etcd

@@ -99,7 +99,8 @@ bool prepare(rpc::Call& call, api::WriteRequest& request, std::string_view keysp
   const CallContext& context = context_of(call);
   request.deadline = call.deadline();
   request.trace = context.timer.context();
-  const Status status = access::check_write(*context.principal, request, keyspace);
+  Status status = access::check_write(*context.principal, request, keyspace);
+  if (status.ok()) status = admit_write(*context.policy, *context.principal, *context.services, request);
   if (!status.ok()) fail(call, status);
   return status.ok();
 }

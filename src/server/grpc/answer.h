@@ -11,8 +11,7 @@
 #include "api/admin_service.h"
 #include "api/kv_service.h"
 #include "rpc/call.h"
-#include "server/access/principal.h"
-#include "server/loop_services.h"
+#include "server/gate.h"
 #include "server/request_timer.h"
 
 namespace flux::server::grpc {
@@ -51,9 +50,12 @@ class Reused {
   bool is_large_ = false;
 };
 
-// The user and the time of a call.
+// The user, the policy and the time of a call.
 struct CallContext {
   std::shared_ptr<access::Principal> principal;
+  const LoopServices* services = nullptr;
+  const Policy* policy = nullptr;
+  access::AuditLine line;  // ends with the call
   RequestTimer timer;
   ErrorCode outcome = ErrorCode::kOk;
   bool is_stream = false;  // it lasts as long as its client wants

@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <boost/json.hpp>
 
-#include "acl/commands.h"
 #include "admin/changes.h"
 #include "admin/views.h"
 #include "server/audited_requests.h"
@@ -55,7 +54,6 @@ rpc::Method method_of(const OperatorRow& row, const LoopServices& services) {
     return std::unique_ptr<Message>(google::protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
   };
   const auto take = [&row, &services, described, make](const CallPtr& call, std::string_view bytes) {
-    if (!may(*call, {.command = acl::find_command(row.right)})) return;
     if (bytes.size() > 64_KiB) return fail(*call, {ErrorCode::kTooLarge, "the request has more than 64 KiB"});
     const std::unique_ptr<Message> request = make(described->input_type());
     const Result<std::string> text = request->ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))
@@ -70,20 +68,7 @@ rpc::Method method_of(const OperatorRow& row, const LoopServices& services) {
   return {.take = take, .receive = nullptr};
 }
 
-// Whether the user may see the cluster, or change it.
-bool may_look(const CallPtr& call) {
-  static const acl::CommandId kInfo = acl::find_command("info");
-  return may(*call, {.command = kInfo});
-}
-bool may_change(const CallPtr& call, std::string_view action) {
-  static const acl::CommandId kCluster = acl::find_command("flux.cluster");
-  const Status status = context_of(*call).principal->check({.command = kCluster}, action);
-  if (!status.ok()) fail(*call, status);
-  return status.ok();
-}
-
 void get_configuration(ConfigNum num, const LoopServices& services, const CallPtr& call) {
-  if (!may_look(call)) return;
   services.admin->cluster(num, [call](const Result<api::ClusterView>& view) {
     if (!view.ok()) return fail(*call, view.status());
     answer_json<proto::ClusterStatus>(call, admin::to_json(*view));
@@ -99,7 +84,6 @@ void query(const proto::QueryRequest& request, const LoopServices& services, con
 }
 
 void get_node_info(const proto::GetNodeInfoRequest&, const LoopServices& services, const CallPtr& call) {
-  if (!may_look(call)) return;
   services.admin->status(
       [call](const api::NodeStatus& status) { answer_json<proto::NodeInfo>(call, admin::to_json(status)); });
 }
@@ -119,9 +103,11 @@ Result<std::string> body_of(const Message& message, const admin::Change& row) {
   return boost::json::serialize(body);
 }
 
+// The line outlives a call whose client has gone, because the change goes on.
+Policy policy_of(const admin::Change& row) { return {kAdministration, line_of_request(row.path), kAddsNothing}; }
+
 void change(const admin::Change& row, const Message& message, ConfigNum expected, const LoopServices& services,
             const CallPtr& call) {
-  if (!may_change(call, row.path)) return;
   const Result<std::string> body = body_of(message, row);
   Result<api::ClusterChange> change = body.ok() ? admin::parse_change(row, *body) : body.status();
   if (!change.ok()) return fail(*call, change.status());
@@ -142,6 +128,8 @@ void change_any(const proto::ChangeRequest& request, const LoopServices& service
   const auto in_name = [](char c) { return c == '/' || c == '-' ? '_' : c; };
   for (const admin::Change& row : admin::changes()) {
     if (field == nullptr || !std::ranges::equal(row.path, field->name(), {}, in_name)) continue;
+    const Status right = check_right(policy_of(row), *context_of(*call).principal);
+    if (!right.ok()) return fail(*call, right);
     return change(row, reflection->GetMessage(request, field), ConfigNum(request.expected_config()), services, call);
   }
   fail(*call, Status(ErrorCode::kInvalidArgument, "the request has no change"));
@@ -158,7 +146,6 @@ void move(const proto::MoveShard& request, const LoopServices& services, const C
 }
 
 void transfer_leader(const proto::TransferLeaderRequest& request, const LoopServices& services, const CallPtr& call) {
-  if (!may_change(call, "leader/transfer")) return;
   const admin::TransferLeader wanted{GroupId(request.group()), NodeId(request.target())};
   access::AuditLine line = context_of(*call).principal->audit("leader/transfer", serialize(admin::to_json(wanted)));
   services.admin->transfer_leader(wanted.group, wanted.target,
@@ -171,19 +158,21 @@ void transfer_leader(const proto::TransferLeaderRequest& request, const LoopServ
 
 }  // namespace
 
-void add_cluster_methods(rpc::Methods& methods, const LoopServices& services) {
-  const auto add = [&](std::string_view name, rpc::Method method) {
-    methods.emplace(fmt::format("/fluxkv.v1.Cluster/{}", name), std::move(method));
+void add_cluster_methods(Methods& methods, const LoopServices& services) {
+  const auto add = [&](std::string_view name, const Policy& policy, rpc::Method method) {
+    methods.add(fmt::format("/fluxkv.v1.Cluster/{}", name), policy, std::move(method));
   };
-  for (const OperatorRow& row : operator_rows()) add(row.grpc_method, method_of(row, services));
-  add("GetClusterStatus", method(services, get_cluster_status));
-  add("GetNodeInfo", method(services, get_node_info));
-  add("Query", method(services, query));
-  add("Join", method(services, join));
-  add("Leave", method(services, leave));
-  add("Move", method(services, move));
-  add("Change", method(services, change_any));
-  add("TransferLeader", method(services, transfer_leader));
+  for (const OperatorRow& row : operator_rows()) add(row.grpc_method, row.policy, method_of(row, services));
+  const Policy description{"info", kNoLine, kAddsNothing};
+  add("GetClusterStatus", description, method(services, get_cluster_status));
+  add("GetNodeInfo", description, method(services, get_node_info));
+  add("Query", description, method(services, query));
+  add("Join", policy_of(admin::change_of(api::AddGroup())), method(services, join));
+  add("Leave", policy_of(admin::change_of(api::RemoveGroup())), method(services, leave));
+  add("Move", policy_of(admin::change_of(api::MoveShard())), method(services, move));
+  add("Change", {kRightsOfRequest, line_of_request(), kAddsNothing}, method(services, change_any));
+  add("TransferLeader", {kAdministration, line_of_request("leader/transfer"), kAddsNothing},
+      method(services, transfer_leader));
 }
 
 }  // namespace flux::server::grpc

@@ -9,8 +9,14 @@
 namespace flux::server::grpc {
 namespace {
 
-// Health checks and reflection need no login.
-bool is_open_to_all(std::string_view path) { return path.starts_with("/grpc."); }
+// Returns false if it has ended the call.
+bool pass_gate(rpc::Call& call, const Policy& policy) {
+  CallContext& context = context_of(call);
+  context.policy = &policy;
+  if (const Status right = check_right(policy, *context.principal); !right.ok()) return fail(call, right), false;
+  context.line = begin_line(policy.audit, *context.principal);
+  return true;
+}
 
 // The users of one connection. Most clients send the same credentials with each call.
 class Guard final : public rpc::Guard {
@@ -20,6 +26,7 @@ class Guard final : public rpc::Guard {
   void admit(const rpc::CallPtr& call, Done done) override {
     const auto context = std::make_shared<CallContext>();
     call->context = context;
+    context->services = &services_;
     context->timer.begin(services_, call->metadata("traceparent").value_or(""));
     const std::string_view header = call->metadata("authorization").value_or("");
     const std::shared_ptr<User> user = user_of(header, call->peer_name());
@@ -36,6 +43,8 @@ class Guard final : public rpc::Guard {
   void ended(const rpc::Call& call, rpc::Code code) override {
     CallContext& context = context_of(call);
     if (code != rpc::Code::kOk && context.outcome == ErrorCode::kOk) context.outcome = ErrorCode::kCancelled;
+    if (context.line && context.outcome != ErrorCode::kCancelled)
+      context.line.end(code == rpc::Code::kOk ? Status() : Status(context.outcome, {}));
     if (context.is_stream && !context.timer.context()) return;
     context.timer.end(services_, [&]() -> api::FinishedRequest {
       return {.door = "grpc", .command = call.path().substr(1), .client = address_, .outcome = context.outcome};
@@ -96,8 +105,7 @@ class Door final : public rpc::Server {
       const auto make_guard = [&here](std::string address) {
         return std::make_unique<Guard>(here, std::move(address));
       };
-      rpc::Methods& methods =
-          loops.emplace_back(PerLoop{.loop = here.loop, .methods = {}, .make_guard = make_guard}).methods;
+      Methods methods(loops.emplace_back(PerLoop{.loop = here.loop, .methods = {}, .make_guard = make_guard}).methods);
       add_kv_methods(methods, here);
       add_watch_method(methods, here);
       add_cluster_methods(methods, here);
@@ -121,6 +129,20 @@ class Door final : public rpc::Server {
 };
 
 }  // namespace
+
+void Methods::add(const std::string& path, const Policy& policy, rpc::Method method) {
+  FLUX_CHECK(is_open_to_all(path) == (policy.right.kind() == kNoLogin), "{}", path);
+  if (method.take != nullptr) {
+    method.take = [policy, take = std::move(method.take)](const rpc::CallPtr& call, std::string_view request) {
+      if (pass_gate(*call, policy)) take(call, request);
+    };
+  } else {
+    method.receive = [policy, receive = std::move(method.receive)](rpc::Call& call) {
+      return pass_gate(call, policy) ? receive(call) : nullptr;
+    };
+  }
+  all_.emplace(path, std::move(method));
+}
 
 Result<std::unique_ptr<rpc::Server>> open(env::Network& network, const std::vector<LoopServices>& services,
                                           rpc::ServerOptions options) {

@@ -75,7 +75,7 @@ class Watchers : public std::enable_shared_from_this<Watchers> {
 
 }  // namespace
 
-void add_health_methods(rpc::Methods& methods, const LoopServices& services) {
+void add_health_methods(Methods& methods, const LoopServices& services) {
   // All services of a node are ready together.
   static constexpr std::string_view kServices[] = {"", "fluxkv.v1.KV", "fluxkv.v1.Cluster", "fluxkv.v1.Migration"};
   static const auto is_known = [](std::string_view name) {
@@ -99,9 +99,9 @@ void add_health_methods(rpc::Methods& methods, const LoopServices& services) {
   };
   rpc::Method check_method = method(services, check);
   check_method.bytes_max = kHealthBytesMax;
-  methods.emplace("/grpc.health.v1.Health/Check", std::move(check_method));
-  methods.emplace("/grpc.health.v1.Health/Watch",
-                  rpc::Method{.take = watch, .receive = nullptr, .bytes_max = kHealthBytesMax});
+  methods.add("/grpc.health.v1.Health/Check", {kNoLogin, kNoLine, kAddsNothing}, std::move(check_method));
+  methods.add("/grpc.health.v1.Health/Watch", {kNoLogin, kNoLine, kAddsNothing},
+              rpc::Method{.take = watch, .receive = nullptr, .bytes_max = kHealthBytesMax});
 }
 
 }  // namespace flux::server::grpc

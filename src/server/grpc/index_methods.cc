@@ -124,13 +124,15 @@ void verify_index(const proto::VerifyIndexRequest& request, const LoopServices& 
 
 }  // namespace
 
-void add_index_methods(rpc::Methods& methods, const LoopServices& services) {
-  methods.emplace("/fluxkv.v1.Index/Create", method(services, create_index));
-  methods.emplace("/fluxkv.v1.Index/Drop", method(services, drop_index));
-  methods.emplace("/fluxkv.v1.Index/List", method(services, list_indexes));
-  methods.emplace("/fluxkv.v1.Index/Describe", method(services, describe_index));
-  methods.emplace("/fluxkv.v1.Index/Search", method(services, search_index));
-  methods.emplace("/fluxkv.v1.Index/Verify", method(services, verify_index));
+void add_index_methods(Methods& methods, const LoopServices& services) {
+  methods.add("/fluxkv.v1.Index/Create", {kRightsOfRequest, line_of_request(), kAddsNothing},
+              method(services, create_index));
+  methods.add("/fluxkv.v1.Index/Drop", {kRightsOfRequest, line_of_request(), kAddsNothing},
+              method(services, drop_index));
+  methods.add("/fluxkv.v1.Index/List", {kRightsOfRequest, kNoLine, kAddsNothing}, method(services, list_indexes));
+  methods.add("/fluxkv.v1.Index/Describe", {kRightsOfRequest, kNoLine, kAddsNothing}, method(services, describe_index));
+  methods.add("/fluxkv.v1.Index/Search", {kRightsOfRequest, kNoLine, kAddsNothing}, method(services, search_index));
+  methods.add("/fluxkv.v1.Index/Verify", {kRightsOfRequest, kNoLine, kAddsNothing}, method(services, verify_index));
 }
 
 }  // namespace flux::server::grpc

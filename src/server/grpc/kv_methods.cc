@@ -350,7 +350,9 @@ void execute(const proto::ExecuteRequest& request, const LoopServices& services,
 
 void open_session(const proto::OpenSessionRequest&, const LoopServices& services, const CallPtr& call) {
   const uint64_t id = random_id();
-  const api::Command command = api::OpenSession{.client = id, .opened = {}, .key = {}};
+  const Result<uint64_t> bound = bind_session(*context_of(*call).principal, services, id);
+  if (!bound.ok()) return fail(*call, bound.status());
+  const api::Command command = api::OpenSession{.client = *bound, .opened = {}, .key = {}};
   api::WriteRequest write{.commands = {&command, 1}};
   if (!prepare(*call, write, {})) return;
   services.kv->write(write, with_result(call, [call, id](const api::CommandResult&, const api::WriteReply&) {
@@ -362,7 +364,9 @@ void open_session(const proto::OpenSessionRequest&, const LoopServices& services
 
 void close_session(const proto::CloseSessionRequest& request, const LoopServices& services, const CallPtr& call) {
   if (request.id() == 0) return fail(*call, invalid_argument("the session has no id"));
-  const api::Command command = api::CloseSession{.client = request.id()};
+  const Result<uint64_t> bound = bind_session(*context_of(*call).principal, services, request.id());
+  if (!bound.ok()) return fail(*call, bound.status());
+  const api::Command command = api::CloseSession{.client = *bound};
   api::WriteRequest write{.commands = {&command, 1}};
   if (!prepare(*call, write, {})) return;
   services.kv->write(write, with_result(call, [call](const api::CommandResult&, const api::WriteReply&) {
@@ -474,22 +478,22 @@ void scan_keys(const proto::ScanRequest& request, const LoopServices& services, 
 
 }  // namespace
 
-void add_kv_methods(rpc::Methods& methods, const LoopServices& services) {
-  const auto add = [&](const char* name, rpc::Method method) {
-    methods.emplace(fmt::format("/fluxkv.v1.KV/{}", name), std::move(method));
+void add_kv_methods(Methods& methods, const LoopServices& services) {
+  const auto add = [&](const char* name, const Policy& policy, auto handler) {
+    methods.add(fmt::format("/fluxkv.v1.KV/{}", name), policy, method(services, handler));
   };
-  add("Put", method(services, put));
-  add("Get", method(services, get));
-  add("Delete", method(services, erase));
-  add("Scan", method(services, scan_keys));
-  add("BatchGet", method(services, batch_get));
-  add("BatchPut", method(services, batch_put));
-  add("Increment", method(services, increment));
-  add("Txn", method(services, transact));
-  add("OpenSession", method(services, open_session));
-  add("CloseSession", method(services, close_session));
-  add("Command", method(services, run_command));
-  add("Execute", method(services, execute));
+  add("Put", {kRightsOfRequest, kNoLine, kAddsData}, put);
+  add("Get", {kRightsOfRequest, kNoLine, kAddsNothing}, get);
+  add("Delete", {kRightsOfRequest, kNoLine, kAddsNothing}, erase);
+  add("Scan", {kRightsOfRequest, kNoLine, kAddsNothing}, scan_keys);
+  add("BatchGet", {kRightsOfRequest, kNoLine, kAddsNothing}, batch_get);
+  add("BatchPut", {kRightsOfRequest, kNoLine, kAddsData}, batch_put);
+  add("Increment", {kRightsOfRequest, kNoLine, kAddsData}, increment);
+  add("Txn", {kRightsOfRequest, kNoLine, kAddsData}, transact);
+  add("OpenSession", {kAnyWriter, kNoLine, kAddsNothing}, open_session);
+  add("CloseSession", {kAnyWriter, kNoLine, kAddsNothing}, close_session);
+  add("Command", {kRightsOfRequest, kNoLine, kAddsData}, run_command);
+  add("Execute", {kRightsOfRequest, line_of_request(), kAddsData}, execute);
 }
 
 }  // namespace flux::server::grpc

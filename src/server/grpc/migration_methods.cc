@@ -1,10 +1,11 @@
 // fluxkv.v1.Migration (proto/fluxkv/v1/migration.proto).
 #include <fluxkv/v1/migration.pb.h>
+#include <fmt/core.h>
 
 #include <algorithm>
 #include <deque>
+#include <map>
 #include <memory>
-#include <set>
 
 #include "acl/commands.h"
 #include "api/elements.h"
@@ -157,6 +158,31 @@ api::Load as_piece(const api::Command& whole, const proto::KeyValue& item, uint6
           .contents = restore != nullptr ? restore->contents : item.value()};
 }
 
+// A leader holds a piece neither to a quota nor to a unique index, because a restore sends the same command.
+// `value_bytes`: of this piece and the earlier ones.
+Status check_piece(const api::AdminService& admin, const api::Load& piece, uint64_t value_bytes) {
+  for (const api::QuotaUse& quota : admin.quotas()) {
+    if (quota.keyspace != api::kDefaultKeyspaceName) continue;
+    const bool is_full = quota.is_full() && !quota.evicts;
+    if (!is_full && (quota.limit.bytes == 0 || value_bytes <= quota.limit.bytes)) continue;
+    return {ErrorCode::kOutOfMemory, fmt::format("the quota of keyspace {0} has no room for the value; delete keys, or "
+                                                 "raise it with 'fluxctl quota set {0}'",
+                                                 quota.keyspace)};
+  }
+  for (const auto indexes = admin.indexes(); const auto& [id, index] : *indexes) {
+    const api::ValueType indexed =
+        index.source == api::IndexSource::kHash ? api::ValueType::kHash : api::ValueType::kString;
+    const bool is_covered = index.keyspace.is_default() && index.has_prefix_of(piece.key);
+    if (piece.type != indexed || !is_covered || !index.has_unique_field()) continue;
+    return {
+        ErrorCode::kPrecondition,
+        fmt::format(
+            "the unique index {} covers the key {}, so it cannot come in pieces; send it whole, or with HSET or SET",
+            api::key_text(index.name), api::key_text(piece.key))};
+  }
+  return {};
+}
+
 void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
   // The user may have lost this right since the page before.
   static const acl::CommandId kScanCommand = acl::find_command("flux.scan");
@@ -186,6 +212,7 @@ void scan_slots(const proto::MigrationScanRequest& request, const LoopServices& 
     return fail(*call, Status(ErrorCode::kInvalidArgument,
                               "hash_start must be less than hash_end, and hash_end at most 16384"));
   }
+  context_of(*call).line.add_details(fmt::format("slots {} to {}, by Migration.Scan", request.hash_start(), end - 1));
   read_slots_page(std::make_shared<SlotScan>(
       SlotScan{.call = call,
                .kv = *services.kv,
@@ -199,6 +226,7 @@ class BatchSet final : public rpc::Receiver {
  public:
   BatchSet(const LoopServices& services, Call& call) : services_(services), call_(call) {
     context_of(call).is_stream = true;
+    context_of(call).line.add_details("by Migration.BatchSet");
   }
 
   void on_message(std::string_view message) override {
@@ -241,10 +269,13 @@ class BatchSet final : public rpc::Receiver {
     for (const proto::KeyValue& item : items_) {
       api::Command& command = commands[are_pieces.size()];
       are_pieces.push_back(item.piece() != 0 || item.has_more());
-      if (item.piece() == 0 && item.has_more()) attempt_ = random_id();
-      if (are_pieces.back())
-        item.has_more() ? void(incomplete_.insert(item.key())) : void(incomplete_.erase(item.key()));
-      if (are_pieces.back()) command = as_piece(command, item, attempt_, services_.loop->wall_now());
+      if (!are_pieces.back()) continue;
+      if (item.piece() == 0) attempt_ = random_id(), incomplete_[item.key()] = 0;
+      const api::Load piece = as_piece(command, item, attempt_, services_.loop->wall_now());
+      const Status fits = check_piece(*services_.admin, piece, incomplete_[item.key()] += piece.contents.size());
+      if (!fits.ok()) return discard_incomplete(), fail(call_, fits);
+      if (piece.is_last) incomplete_.erase(item.key());
+      command = piece;
     }
     is_writing_ = true;
     services_.kv->write(request, [this, kept = CallPtr(&call_), are_pieces](const api::WriteReply& reply) {
@@ -268,7 +299,7 @@ class BatchSet final : public rpc::Receiver {
 
   // A key that is deleted during its scan has no last piece. A piece that has expired erases the earlier ones.
   void discard_incomplete() {
-    for (const std::string& key : incomplete_) {
+    for (const auto& [key, bytes] : std::exchange(incomplete_, {})) {
       const api::Command discard = api::Load{.key = key, .is_last = false, .deadline = WallMillis(0)};
       services_.kv->write({.commands = {&discard, 1}}, [](const api::WriteReply&) {});
     }
@@ -279,19 +310,20 @@ class BatchSet final : public rpc::Receiver {
   std::vector<proto::KeyValue> items_;
   size_t bytes_ = 0;
   uint64_t count_ = 0;
-  uint64_t attempt_ = 0;              // of the newest value that comes in pieces
-  std::set<std::string> incomplete_;  // the keys whose last pieces have not come
+  uint64_t attempt_ = 0;                        // of the newest value that comes in pieces
+  std::map<std::string, uint64_t> incomplete_;  // the bytes of the keys whose last pieces have not come
   bool is_writing_ = false;
   bool ended_ = false;
 };
 
 }  // namespace
 
-void add_migration_methods(rpc::Methods& methods, const LoopServices& services) {
-  methods.emplace("/fluxkv.v1.Migration/Scan", method(services, scan_slots));
-  methods.emplace("/fluxkv.v1.Migration/BatchSet", rpc::Method{.take = nullptr, .receive = [&services](Call& call) {
-                                                                 return std::make_unique<BatchSet>(services, call);
-                                                               }});
+void add_migration_methods(Methods& methods, const LoopServices& services) {
+  methods.add("/fluxkv.v1.Migration/Scan", {"flux.scan", counted_line("export/keys"), kAddsNothing},
+              method(services, scan_slots));
+  const auto receive = [&services](Call& call) { return std::make_unique<BatchSet>(services, call); };
+  methods.add("/fluxkv.v1.Migration/BatchSet", {kRightsOfRequest, counted_line("import/keys"), kAddsData},
+              {.take = nullptr, .receive = receive});
 }
 
 }  // namespace flux::server::grpc

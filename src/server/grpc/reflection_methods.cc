@@ -84,20 +84,20 @@ class Reflection final : public rpc::Receiver {
 
 }  // namespace
 
-void add_reflection_methods(rpc::Methods& methods) {
+void add_reflection_methods(Methods& methods) {
   // The linker would drop these descriptions if nothing named them.
   const std::string versions[] = {
       ServerReflectionRequest::descriptor()->file()->package(),
       ::grpc::reflection::v1alpha::ServerReflectionRequest::descriptor()->file()->package()};
   const auto services = std::make_shared<std::set<std::string>>();
   for (const std::string& version : versions) {
-    methods.emplace(
-        "/" + version + ".ServerReflection/ServerReflectionInfo",
+    methods.add(
+        "/" + version + ".ServerReflection/ServerReflectionInfo", {kNoLogin, kNoLine, kAddsNothing},
         rpc::Method{.take = nullptr,
                     .receive = [services](rpc::Call& call) { return std::make_unique<Reflection>(call, services); },
                     .bytes_max = kReflectionBytesMax});
   }
-  for (const auto& [path, ignored] : methods) services->insert(path.substr(1, path.rfind('/') - 1));
+  for (const auto& [path, ignored] : methods.all()) services->insert(path.substr(1, path.rfind('/') - 1));
 }
 
 }  // namespace flux::server::grpc

@@ -138,8 +138,8 @@ void watch_keys(const proto::WatchRequest& request, const LoopServices& services
 
 }  // namespace
 
-void add_watch_method(rpc::Methods& methods, const LoopServices& services) {
-  methods.emplace("/fluxkv.v1.KV/Watch", method(services, watch_keys));
+void add_watch_method(Methods& methods, const LoopServices& services) {
+  methods.add("/fluxkv.v1.KV/Watch", {"flux.watch", line_of_request(), kAddsNothing}, method(services, watch_keys));
 }
 
 }  // namespace flux::server::grpc

@@ -71,7 +71,7 @@ TEST(BrowserGuard, an_image_of_any_page_has_no_effect) {
 
 TEST(LongRequest, becomes_the_request_in_its_body) {
   Request request{.method = "POST", .query = {{"outer", ""}}, .body = "PUT /kv/..%00?ttl=5\nvalue\n"};
-  EXPECT_EQ(unwrap_long_request(node_operations(), request).value()->command, "set");
+  EXPECT_TRUE(unwrap_long_request(node_operations(), request).value()->policy.right.is("set"));
   EXPECT_EQ(request.key, std::string("..\0", 3));
   EXPECT_THAT(request.query, ::testing::ElementsAre(::testing::Pair("ttl", "5")));
   EXPECT_EQ(request.body, "value\n");

@@ -8,6 +8,7 @@ namespace flux::server::http {
 namespace {
 
 constexpr std::string_view kPrefix = "/cluster/";
+constexpr std::string_view kPreviewPrefix = "/preview/";
 
 void get_cluster(const Request& request, const LoopServices& services, Respond respond) {
   const Result<uint64_t> num = request.number("config", 0);
@@ -35,6 +36,18 @@ void post_cluster(const Request& request, const LoopServices& services, Respond 
                                  });
 }
 
+void post_preview(const Request& request, const LoopServices& services, Respond respond) {
+  const admin::Change* const row = admin::find_change(std::string_view(request.path).substr(kPreviewPrefix.size()));
+  Result<api::ClusterChange> change =
+      row != nullptr ? admin::parse_change(*row, request.body) : invalid_argument("there is no such change");
+  if (!change.ok()) return respond(error_response(change.status()));
+  change->is_preview = true;
+  services.admin->change_cluster(std::move(change).value(),
+                                 [respond = std::move(respond)](const api::ClusterReply& reply) mutable {
+                                   respond({.body = pretty(boost::json::object{{"refusal", reply.status.message()}})});
+                                 });
+}
+
 void run_operator_row(const Request& request, const LoopServices& services, Respond respond) {
   const OperatorRow& row = *std::ranges::find(operator_rows(), request.path, &OperatorRow::path);
   boost::json::object query;
@@ -42,7 +55,7 @@ void run_operator_row(const Request& request, const LoopServices& services, Resp
   if (!row.request_schema().at("properties").get_object().empty()) {
     for (const auto& [name, value] : request.query) query[name] = value;
   }
-  row.run({services, request.client}, row.method == "GET" ? serialize(query) : request.body,
+  row.run({services, request.client()}, row.method == "GET" ? serialize(query) : request.body,
           [respond = std::move(respond)](Result<boost::json::object> answer) mutable {
             respond(answer.ok() ? Response{.body = pretty(*std::move(answer))} : error_response(answer.status()));
           });
@@ -53,7 +66,7 @@ Operation operation_of(const OperatorRow& row) {
                       .path = std::string(row.path),
                       .what = row.summary,
                       .handler = run_operator_row,
-                      .command = row.right,
+                      .policy = row.policy,
                       .is_untimed = true,
                       .answer_schema = row.answer_schema};
   if (row.method == "POST") operation.body_type = "application/json", operation.body_schema = row.request_schema;
@@ -81,7 +94,7 @@ void add_cluster_operations(Operations& operations) {
                         .path = "/cluster",
                         .what = "Describes the cluster",
                         .handler = get_cluster,
-                        .command = "info",
+                        .policy = {"info", kNoLine, kAddsNothing},
                         .parameters = {{"query", "config", "The number of an older configuration"},
                                        {"query", "first_shard", "Leaves out so many shards"},
                                        {"query", "shards_max", "The most shards of the answer"}},
@@ -90,14 +103,20 @@ void add_cluster_operations(Operations& operations) {
                         .path = "/cluster/replication",
                         .what = "The mode of replication, and the lag of each standby and reader",
                         .handler = get_replication,
-                        .command = "info",
+                        .policy = {"info", kNoLine, kAddsNothing},
                         .answer_schema = admin::schema_of<api::ReplicationStatus>});
+  operations.push_back({.method = "POST",
+                        .path = std::string(kPreviewPrefix) + "{change}",
+                        .what = "Why the cluster would refuse a change such as node/drain; changes nothing",
+                        .handler = post_preview,
+                        .policy = {kAdministration, kNoLine, kAddsNothing},
+                        .body_type = "application/json"});
   for (const admin::Change& row : admin::changes()) {
     operations.push_back({.method = "POST",
                           .path = std::string(kPrefix).append(row.path),
                           .what = row.summary,
                           .handler = post_cluster,
-                          .command = kAdministration,
+                          .policy = {kAdministration, line_for_each(row.path), kAddsNothing},
                           .body_type = "application/json",
                           .body_schema = [&row] { return admin::body_schema(row); },
                           .answer_schema = admin::schema_of<api::ClusterReply>});

@@ -84,7 +84,7 @@ class HttpCall final : public DoorCall {
 
  private:
   Status send(api::WriteRequest write, commands::TreeFormat format) override {
-    FLUX_RETURN_IF_ERROR(apply_write_headers(request_, write));
+    FLUX_RETURN_IF_ERROR(prepare_write(request_, services_, write));
     FLUX_RETURN_IF_ERROR(access::check_write(*request_.principal, write, name_));
     if (has_condition()) return send_guarded(write, format);
     services_.kv->write(
@@ -195,7 +195,7 @@ void add_command_operation(Operations& operations) {
                         .path = "/command",
                         .what = "Runs a command of Redis on keys: a JSON array of its words",
                         .handler = post_command,
-                        .command = kAnyUser,
+                        .policy = {kRightsOfRequest, line_of_request(), kAddsData},
                         .parameters = {kKeyspace,
                                        kConsistency,
                                        kSession,
@@ -210,7 +210,7 @@ void add_command_operation(Operations& operations) {
                         .path = "/commands",
                         .what = "The commands of POST /command, with their syntax",
                         .handler = get_commands,
-                        .command = kAnyUser});
+                        .policy = {kAnyUser, kNoLine, kAddsNothing}});
 }
 
 }  // namespace flux::server::http

@@ -45,7 +45,7 @@ void add_console_operations(Operations& operations) {
                         .path = "/console/{file}",
                         .what = "The console, for a browser",
                         .handler = get_console_file,
-                        .command = "",
+                        .policy = {kNoLogin, kNoLine, kAddsNothing},
                         .answer_type = "text/html",
                         .is_untimed = true,
                         .kind = Operation::Kind::kIsPage});
@@ -53,7 +53,7 @@ void add_console_operations(Operations& operations) {
                         .path = "/console",
                         .what = "Leads to /console/",
                         .handler = go_to_console,
-                        .command = "",
+                        .policy = {kNoLogin, kNoLine, kAddsNothing},
                         .status = 308,
                         .answer_type = {},
                         .kind = Operation::Kind::kIsPage});

@@ -294,11 +294,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     loop_.cancel(timeout_);
     is_http_1_0_ = message.version() < 11;
     Request& request = request_;
-    const bool may_change = request.method == "POST" || request.path == "/watch";
-    if (may_change || (operation_ != nullptr && operation_->command == kAnyUser)) {
-      request.client = principal_.client();
-      request.principal = &principal_;
-    }
+    request.principal = &principal_;
     request.body = std::move(message.body());
     keep_alive_ = message.keep_alive();
     head_ = message.method() == beast::verb::head;
@@ -311,6 +307,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
       refusal_ = inner.status();
       if (inner.ok()) operation_ = *inner;
     }
+    if (operation_ != nullptr) request.policy = &operation_->policy;
     // The user may have lost his rights while the body came.
     if (refusal_.ok() && (!request.body.empty() || request.is_long))
       refusal_ = check_rights(operation_, request_, principal_);

@@ -163,7 +163,7 @@ void add_field_operations(Operations& operations) {
                         .path = "/fields/{key}",
                         .what = "Lists the fields of a hash, in pages",
                         .handler = list_fields,
-                        .command = "hscan",
+                        .policy = {"hscan", kNoLine, kAddsNothing},
                         .parameters = {kSpace,
                                        {"query", "match", "Only names that match this pattern"},
                                        {"query", "limit", "About how many fields a page looks at, up to 10,000"},
@@ -172,14 +172,14 @@ void add_field_operations(Operations& operations) {
                         .path = "/field/{key}",
                         .what = "Returns the value of a field",
                         .handler = get_field,
-                        .command = "hget",
+                        .policy = {"hget", kNoLine, kAddsNothing},
                         .parameters = {kSpace, kName},
                         .answer_type = "application/octet-stream"});
   operations.push_back({.method = "GET",
                         .path = "/type/{key}",
                         .what = "Returns the type of a key",
                         .handler = get_type,
-                        .command = "type",
+                        .policy = {"type", kNoLine, kAddsNothing},
                         .parameters = {kSpace}});
   const auto add_change = [&](Operation operation) {
     operation.parameters.insert(operation.parameters.end(), {kSpace, kUnchanged});
@@ -191,7 +191,7 @@ void add_field_operations(Operations& operations) {
               .path = "/field/{key}",
               .what = "Sets the value of a field",
               .handler = put_field,
-              .command = "hset",
+              .policy = {"hset", kNoLine, kAddsData},
               .parameters = {kName},
               .body_type = "application/octet-stream",
               .body_bytes_max = api::kValueBytesMax});
@@ -199,19 +199,19 @@ void add_field_operations(Operations& operations) {
               .path = "/field/{key}",
               .what = "Deletes a field",
               .handler = delete_field,
-              .command = "hdel",
+              .policy = {"hdel", kNoLine, kAddsNothing},
               .parameters = {kName}});
   add_change({.method = "PUT",
               .path = "/ttl/{key}",
               .what = "Lets a key expire",
               .handler = put_ttl,
-              .command = "pexpire",
+              .policy = {"pexpire", kNoLine, kAddsNothing},
               .parameters = {{"query", "ttl", "Milliseconds until the key expires"}}});
   add_change({.method = "DELETE",
               .path = "/ttl/{key}",
               .what = "Keeps a key from expiring",
               .handler = delete_ttl,
-              .command = "persist"});
+              .policy = {"persist", kNoLine, kAddsNothing}});
 }
 
 }  // namespace flux::server::http

@@ -492,10 +492,13 @@ TEST_F(HttpTest, a_body_is_asked_for_one_piece_at_a_time_also_behind_a_large_ans
       {.method = "GET",
        .path = "/large",
        .handler = [](const Request&, const LoopServices&,
-                     Respond respond) { respond({.body = std::string(100'000, 'x')}); }},
-      {.method = "GET", .path = "/pieces", .handler = [](const Request&, const LoopServices&, Respond respond) {
-         respond({.more = [](TakePiece) { ++asked; }});
-       }}};
+                     Respond respond) { respond({.body = std::string(100'000, 'x')}); },
+       .policy = {kNoLogin, kNoLine, kAddsNothing}},
+      {.method = "GET",
+       .path = "/pieces",
+       .handler = [](const Request&, const LoopServices&,
+                     Respond respond) { respond({.more = [](TakePiece) { ++asked; }}); },
+       .policy = {kNoLogin, kNoLine, kAddsNothing}}};
   open({.operations = &kOperations});
   const auto wire = network.dial();
   wire->stall(true);

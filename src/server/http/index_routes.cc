@@ -193,7 +193,7 @@ void add_index_operations(Operations& operations) {
                           .path = path,
                           .what = what,
                           .handler = handler,
-                          .command = kAnyUser,
+                          .policy = {kRightsOfRequest, method == "GET" ? kNoLine : line_of_request(), kAddsNothing},
                           .parameters = std::move(parameters),
                           .body_type = method == "PUT" ? "application/json" : ""});
   };

@@ -16,6 +16,7 @@
 #include "commands/formatters.h"
 #include "server/change_json.h"
 #include "server/find_keyspace.h"
+#include "server/gate.h"
 #include "server/listing.h"
 #include "server/read_as_of.h"
 
@@ -132,7 +133,8 @@ Result<api::Expiry> expiry_of(const Request& request) {
 template <typename Answer>
 void write_commands(const Request& request, const LoopServices& services, api::WriteRequest write, Respond respond,
                     Answer answer) {
-  if (const Status status = apply_write_headers(request, write); !status.ok()) return respond(error_response(status));
+  if (const Status status = prepare_write(request, services, write); !status.ok())
+    return respond(error_response(status));
   services.kv->write(write, [respond = std::move(respond), answer,
                              is_long = gets_long_position(request, services)](const api::WriteReply& reply) mutable {
     if (!reply.status.ok()) return respond(error_response(reply.status));
@@ -349,11 +351,11 @@ bool gets_long_position(const Request& request, const LoopServices& services) {
   return services.admin->has_topology() || request.headers["Flux-Position"] == "long";
 }
 
-Status apply_write_headers(const Request& request, api::WriteRequest& write) {
+Status prepare_write(const Request& request, const LoopServices& services, api::WriteRequest& write) {
   FLUX_TRY(write.session, session_of(request));
   FLUX_TRY(write.durability, durability_of(request));
   write.trace = request.trace;
-  return {};
+  return request.policy != nullptr ? admit_write(*request.policy, *request.principal, services, write) : Status();
 }
 
 std::string tag_of(Version version) { return fmt::format("\"{}\"", version.value()); }
@@ -501,9 +503,11 @@ void delete_key(const Request& request, const LoopServices& services, Respond re
             });
 }
 
-void open_session(const Request&, const LoopServices& services, Respond respond) {
+void open_session(const Request& request, const LoopServices& services, Respond respond) {
   const uint64_t client = random_id();
-  const api::Command command = api::OpenSession{.client = client, .opened = {}, .key = {}};
+  const Result<uint64_t> bound = bind_session(*request.principal, services, client);
+  if (!bound.ok()) return respond(error_response(bound.status()));
+  const api::Command command = api::OpenSession{.client = *bound, .opened = {}, .key = {}};
   services.kv->write({.commands = {&command, 1}},
                      [respond = std::move(respond), client](const api::WriteReply& reply) mutable {
                        if (!reply.status.ok()) return respond(error_response(reply.status));
@@ -515,7 +519,9 @@ void open_session(const Request&, const LoopServices& services, Respond respond)
 void close_session(const Request& request, const LoopServices& services, Respond respond) {
   const std::optional<uint64_t> client = parse_number(std::string_view(request.path).substr(kSessionPath.size()));
   if (!client || *client == 0) return respond(error_response(invalid_argument("the session is not a positive number")));
-  const api::Command command = api::CloseSession{.client = *client};
+  const Result<uint64_t> bound = bind_session(*request.principal, services, *client);
+  if (!bound.ok()) return respond(error_response(bound.status()));
+  const api::Command command = api::CloseSession{.client = *bound};
   services.kv->write({.commands = {&command, 1}}, [respond = std::move(respond)](const api::WriteReply& reply) mutable {
     respond(reply.status.ok() ? Response{.status = 204} : error_response(reply.status));
   });

@@ -26,8 +26,8 @@ void list_keys(const Request& request, const LoopServices& services, Respond res
 Result<api::KeyspaceRef> keyspace_of(const Request& request, const api::AdminService& admin);
 // By the headers Flux-Consistency and Cache-Control.
 Result<ReadLevel> level_of(const Request& request, const LoopServices& services);
-// Sets the session, the durability and the trace of a write.
-Status apply_write_headers(const Request& request, api::WriteRequest& write);
+// Sets the session, the durability and the trace of a write, and passes it through the gate.
+Status prepare_write(const Request& request, const LoopServices& services, api::WriteRequest& write);
 // For the header Flux-Position.
 bool gets_long_position(const Request& request, const LoopServices& services);
 template <typename Reply>

@@ -9,6 +9,7 @@
 #include "api/errors.h"
 #include "api/key_text.h"
 #include "base/text.h"
+#include "server/access/principal.h"
 #include "server/http/json.h"
 
 namespace flux::server::http {
@@ -41,6 +42,8 @@ boost::json::object error_object(const Status& status) {
 }
 
 }  // namespace
+
+access::Client Request::client() const { return principal != nullptr ? principal->client() : access::Client(); }
 
 Result<std::optional<std::string>> Request::header(std::string_view name) const {
   const auto found = headers.equal_range({name.data(), name.size()});

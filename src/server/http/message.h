@@ -21,6 +21,10 @@ namespace flux::server::access {
 class Principal;
 }  // namespace flux::server::access
 
+namespace flux::server {
+struct Policy;
+}  // namespace flux::server
+
 namespace flux::server::http {
 
 // The path of a key is this and the key.
@@ -42,11 +46,13 @@ struct Request {
   boost::beast::http::fields headers;
   std::string body;
   std::optional<TraceContext> trace;
-  access::Client client;  // who sends it; only for POST and /watch, which may change the cluster, and for kAnyUser
-  access::Principal* principal = nullptr;  // for the same requests; valid as long as their Respond
+  access::Principal* principal = nullptr;  // valid as long as the Respond of the request
+  const Policy* policy = nullptr;          // of its operation
   bool is_from_own_page = false;           // see browser_guard.h
   bool is_long = false;                    // see long_request.h
 
+  // Who sends it, for the audit stream.
+  access::Client client() const;
   // The value of a header; nullopt if there is none. kInvalidArgument if it is empty or comes more than once.
   Result<std::optional<std::string>> header(std::string_view name) const;
   // A parameter of the query that is a number without a sign; `otherwise` if there is none.

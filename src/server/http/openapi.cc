@@ -36,7 +36,7 @@ json::object describe(const Operation& operation) {
   json::object success{{"description", "Done"}};
   if (!operation.answer_type.empty()) success["content"] = content(operation.answer_type, operation.answer_schema);
   json::object out{{"operationId", id}, {"summary", operation.what}};
-  if (operation.command.empty()) out["security"] = json::array();
+  if (operation.policy.right.kind() == kNoLogin) out["security"] = json::array();
   if (!parameters.empty()) out["parameters"] = std::move(parameters);
   if (!operation.body_type.empty()) {
     out["requestBody"] = {{"content", content(operation.body_type, operation.body_schema)}};

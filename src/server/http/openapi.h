@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "server/gate.h"
 #include "server/http/message.h"
 #include "server/loop_services.h"
 
@@ -14,11 +15,6 @@ namespace flux::server::http {
 
 // The largest body of a request that is not a value.
 inline constexpr size_t kBodyBytesMax = 64_KiB;
-
-// Operation::command for what every user may do.
-inline constexpr std::string_view kAnyUser = "any user";
-// Operation::command for changes of the cluster.
-inline constexpr std::string_view kAdministration = "flux.cluster";
 
 struct Parameter {
   std::string_view in;  // "query" or "header"
@@ -43,9 +39,7 @@ struct Operation {
   std::string path;         // "{...}" at its end stands for the rest
   std::string_view what;
   Handler handler;  // null: /metrics, which needs more than the others
-  // The command of acl/commands.h whose permission the operation needs. "session": see Principal::check_session().
-  // Empty: it needs no login either.
-  std::string_view command;
+  Policy policy;
   std::vector<Parameter> parameters = {};
   std::string_view body_type = {};  // empty: the request has no body
   int status = 200;                 // of success

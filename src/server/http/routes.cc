@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <boost/json.hpp>
-#include <cstring>
 
 #include "admin/changes.h"
 #include "api/errors.h"
@@ -120,9 +119,6 @@ void post_clock_repair(const Request& request, api::AdminService& admin, Respond
   admin.repair_clock(wanted->group, wanted->raise_to, respond_with<api::RepairStep>(std::move(respond)));
 }
 
-// Operation::command for sessions.
-constexpr std::string_view kSessions = "session";
-
 constexpr Parameter kIfMatch{"header", "If-Match", "Only if the key has this ETag; *: only if it exists"};
 
 constexpr std::string_view kJson = "application/json";
@@ -158,7 +154,7 @@ Operation long_operation() {
               [](const Request&, const LoopServices&, Respond respond) {
                 respond(error_response(invalid_argument("a long request cannot carry another")));
               },
-          .command = kAnyUser,
+          .policy = {kRightsOfRequest, line_of_request(), kAddsData},
           .body_type = "application/octet-stream",
           .answer_type = "*/*",
           .body_bytes_max = api::kValueBytesMax + kLongLineBytesMax};
@@ -170,7 +166,7 @@ std::vector<Operation> all_operations() {
        .path = "/kv/{key}",
        .what = "Returns the value of a key",
        .handler = get_key,
-       .command = "get",
+       .policy = {"get", kNoLine, kAddsNothing},
        .parameters = {kKeyspace,
                       kConsistency,
                       kPosition,
@@ -185,7 +181,7 @@ std::vector<Operation> all_operations() {
        .path = "/kv/{key}",
        .what = "Sets the value of a key",
        .handler = put_key,
-       .command = "set",
+       .policy = {"set", kNoLine, kAddsData},
        .parameters = {kKeyspace,
                       {"query", "ttl", "Milliseconds until the key expires; keep: as before"},
                       kIfMatch,
@@ -201,7 +197,7 @@ std::vector<Operation> all_operations() {
        .path = "/kv/{key}",
        .what = "Deletes a key",
        .handler = delete_key,
-       .command = "del",
+       .policy = {"del", kNoLine, kAddsNothing},
        .parameters = {kKeyspace, kIfMatch, kSession, kDurability, kPosition},
        .status = 204,
        .answer_type = {}},
@@ -209,7 +205,7 @@ std::vector<Operation> all_operations() {
        .path = "/kv",
        .what = "Lists keys and values",
        .handler = list_keys,
-       .command = "flux.scan",
+       .policy = {"flux.scan", kNoLine, kAddsNothing},
        .parameters = {kKeyspace,
                       kConsistency,
                       {"query", "prefix", "Only keys that begin with this"},
@@ -223,7 +219,7 @@ std::vector<Operation> all_operations() {
        .path = "/watch",
        .what = "Sends the changes of a keyspace as server-sent events",
        .handler = watch,
-       .command = "flux.watch",
+       .policy = {"flux.watch", line_of_request(), kAddsNothing},
        .parameters = {kKeyspace,
                       {"query", "prefix", "Only keys that begin with this"},
                       {"query", "from", "Changes after this version or time; without it, those from now on"},
@@ -239,82 +235,82 @@ std::vector<Operation> all_operations() {
        .path = "/session",
        .what = "Opens a session, for writes that are safe to repeat",
        .handler = open_session,
-       .command = kSessions},
+       .policy = {kAnyWriter, kNoLine, kAddsNothing}},
       {.method = "DELETE",
        .path = "/session/{session}",
        .what = "Ends a session",
        .handler = close_session,
-       .command = kSessions,
+       .policy = {kAnyWriter, kNoLine, kAddsNothing},
        .status = 204,
        .answer_type = {}},
       {.method = "GET",
        .path = "/status",
        .what = "Describes the node and its groups",
        .handler = with_admin<get_status>,
-       .command = "info",
+       .policy = {"info", kNoLine, kAddsNothing},
        .answer_schema = admin::schema_of<api::NodeStatus>},
       {.method = "GET",
        .path = "/",
        .what = "The same as /status",
        .handler = with_admin<get_status>,
-       .command = "info",
+       .policy = {"info", kNoLine, kAddsNothing},
        .answer_schema = admin::schema_of<api::NodeStatus>},
       {.method = "GET",
        .path = "/livez",
        .what = "Answers while the process does",
        .handler = get_live,
-       .command = "",
+       .policy = {kNoLogin, kNoLine, kAddsNothing},
        .answer_type = kText},
       {.method = "GET",
        .path = "/readyz",
        .what = "Whether the node can serve",
        .handler = with_request_and_admin<get_ready>,
-       .command = "",
+       .policy = {kNoLogin, kNoLine, kAddsNothing},
        .parameters = {{"query", "verbose", "Lists the checks"}, {"query", "exclude", "Skips a check"}},
        .answer_type = kText},
       {.method = "GET",
        .path = "/metrics",
        .what = "Metrics for Prometheus",
        .handler = nullptr,
-       .command = "info",
+       .policy = {"info", kNoLine, kAddsNothing},
        .answer_type = kText},
       {.method = "GET",
        .path = "/version",
        .what = "The version of the program",
        .handler = with_admin<get_version>,
-       .command = "ping"},
+       .policy = {"ping", kNoLine, kAddsNothing}},
       {.method = "GET",
        .path = "/nodes",
        .what = "The HTTP addresses of all nodes",
        .handler = with_admin<get_nodes>,
-       .command = kAnyUser},
+       .policy = {kAnyUser, kNoLine, kAddsNothing}},
       {.method = "GET",
        .path = "/openapi.json",
        .what = "This description",
        .handler = get_description,
-       .command = "ping"},
+       .policy = {"ping", kNoLine, kAddsNothing}},
       {.method = "GET",
        .path = "/debug/slow",
        .what = "The newest slow requests of this node, and where their time went",
        .handler = get_slow,
-       .command = "slowlog",
+       .policy = {"slowlog|get", counted_line("SLOWLOG GET"), kAddsNothing},
        .answer_schema = admin::schema_of<admin::SlowRequests>},
       {.method = "GET",
        .path = "/debug/settings",
        .what = "The settings that the node was started with",
        .handler = get_settings,
-       .command = "config"},
+       .policy = {"config|get", kNoLine, kAddsNothing}},
       {.method = "GET",
        .path = "/debug/log",
        .what = "The newest lines of the node's log",
        .handler = get_log,
-       .command = "debug",
+       .policy = {"debug", counted_line("debug/log"), kAddsNothing},
        .answer_type = kText},
       {.method = "GET",
        .path = "/debug/profile",
        .what = "A profile of the CPU time of the next seconds, for pprof",
        .handler = get_profile,
-       .command = "debug",
+       .policy = {"debug", line_for_each("debug/profile"), kAddsNothing},
        .parameters = {{"query", "seconds", "How long, from 1 to 60; default: 10"}},
        .answer_type = kBytes,
        .kind = Operation::Kind::kHasEffect},
@@ -322,19 +318,19 @@ std::vector<Operation> all_operations() {
        .path = "/cluster/upgrade",
        .what = "The cluster version, and the versions of all nodes and groups",
        .handler = with_admin<get_upgrade>,
-       .command = "info",
+       .policy = {"info", kNoLine, kAddsNothing},
        .answer_schema = admin::schema_of<api::UpgradeStatus>},
       {.method = "POST",
        .path = "/cluster/upgrade/finalize",
        .what = "Raises the cluster version; older releases cannot run afterwards",
        .handler = with_request_and_admin<post_finalize>,
-       .command = kAdministration,
+       .policy = {kAdministration, line_for_each("upgrade/finalize"), kAddsNothing},
        .body_type = kJson},
       {.method = "POST",
        .path = "/cluster/clock/repair",
        .what = "Does one step of setting back the clock of a group that is far ahead",
        .handler = with_request_and_admin<post_clock_repair>,
-       .command = kAdministration,
+       .policy = {kAdministration, line_for_each("clock/repair"), kAddsNothing},
        .body_type = kJson,
        .body_schema = admin::schema_of<admin::RepairClock>,
        .answer_schema = admin::schema_of<api::RepairStep>},
@@ -342,7 +338,7 @@ std::vector<Operation> all_operations() {
        .path = "/leader/transfer",
        .what = "Makes another node the leader of a group",
        .handler = with_request_and_admin<post_transfer>,
-       .command = kAdministration,
+       .policy = {kAdministration, line_for_each("leader/transfer"), kAddsNothing},
        .body_type = kJson,
        .body_schema = admin::schema_of<admin::TransferLeader>}};
   add_cluster_operations(all);
@@ -369,15 +365,12 @@ Response refuse_page() {
   return response;
 }
 
-std::string_view action_at(std::string_view path) {
-  return path.substr(path.starts_with("/cluster/") ? std::strlen("/cluster/") : 1);
-}
-
-// Notes who has asked for a change of the cluster, and how it ended.
-Respond audit_change(const Request& request, Respond respond) {
-  if (request.principal == nullptr) return respond;
-  return [line = request.principal->audit(std::string(action_at(request.path))), body = request.body,
-          respond = std::move(respond)](Response response) mutable {
+// The line has the fields of a change, and the outcome.
+Respond with_line(const Policy& policy, const Request& request, Respond respond) {
+  access::AuditLine line =
+      request.principal != nullptr ? begin_line(policy.audit, *request.principal) : access::AuditLine();
+  if (!line) return respond;
+  return [line = std::move(line), body = request.body, respond = std::move(respond)](Response response) mutable {
     end_change(line, body, response.error.value_or(Status()));
     respond(std::move(response));
   };
@@ -426,10 +419,12 @@ const Operation* find_operation(const Operations& operations, const Request& req
 }
 
 Status check_rights(const Operation* operation, const Request& request, access::Principal& principal) {
-  if (operation != nullptr && operation->command.empty()) return {};
+  if (operation != nullptr && operation->policy.right.kind() == kNoLogin) return {};
   const access::AccountPtr& account = principal.account();
   if (account == nullptr) return principal.refusal_of_stranger();
-  if (operation == nullptr || operation->command == kAnyUser || account->user.may_everything()) return {};
+  if (operation == nullptr || account->user.may_everything()) return {};
+  const Policy& policy = operation->policy;
+  if (policy.right.kind() == kAnyUser || policy.right.kind() == kRightsOfRequest) return {};
   // route() judges such a request when it has the body.
   if (operation->serves_export != nullptr && account->user.may({.command = acl::find_command("flux.backup")}))
     return {};
@@ -442,8 +437,7 @@ Status check_rights(const Operation* operation, const Request& request, access::
   if (!keyspace.empty() && keyspace != api::kDefaultKeyspaceName) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("select"), .first_argument = keyspace}));
   }
-  if (operation->command == kSessions) return principal.check_session();
-  acl::Use use{.command = acl::find_command(operation->command)};
+  acl::Use use;
   if (const size_t brace = operation->path.find('{'); brace != std::string::npos) {
     const std::string_view rest = std::string_view(request.path).substr(brace);
     use.first_argument = rest.substr(0, rest.find('/'));
@@ -457,11 +451,11 @@ Status check_rights(const Operation* operation, const Request& request, access::
     key = std::max(parameter("prefix"), range, [](auto a, auto b) { return a.size() < b.size(); });
   }
   if (request.key || watches_key || use.are_prefixes) use.keys = {&key, 1};
-  if (operation->command == "set") use.access = acl::kWrites;
+  if (policy.right.is("set")) use.access = acl::kWrites;
   if (request.key && request.query.contains("at")) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("flux.watch"), .keys = use.keys}));
   }
-  return principal.check(use, operation->command == kAdministration ? action_at(operation->path) : "");
+  return check_right(policy, principal, use);
 }
 
 void route(const Operations& operations, const Request& request, const LoopServices& services,
@@ -479,10 +473,10 @@ void route(const Operations& operations, const Request& request, const LoopServi
     }
     if (method != "GET" && request.is_from_page()) return respond(refuse_page());
     if (each.serves_export != nullptr && request.principal != nullptr && !each.serves_export(request)) {
-      const Status right = request.principal->check({.command = acl::find_command(each.command)});
+      const Status right = check_right(each.policy, *request.principal);
       if (!right.ok()) return respond(error_response(right));
     }
-    if (each.command == kAdministration && each.body_type == kJson) respond = audit_change(request, std::move(respond));
+    if (each.policy.audit.kind != kNoLine.kind) respond = with_line(each.policy, request, std::move(respond));
     if (each.handler == nullptr) return get_metrics(services, add_metrics, std::move(respond));
     return each.handler(request, services, std::move(respond));
   }

@@ -27,7 +27,7 @@ const Operation* find_operation(const Operations& operations, const Request& req
 void route(const Operations& operations, const Request& request, const LoopServices& services,
            const AddMetrics& add_metrics, Respond respond);
 
-// Judges a request by its header alone: whether the user may run the Redis command that does the same. As
+// Judges a request by its header alone: whether the user has the right that its policy names. As
 // Principal::check(). `operation` is the result of find_operation().
 Status check_rights(const Operation* operation, const Request& request, access::Principal& principal);
 

@@ -109,30 +109,32 @@ void get_locks(const Request&, const LoopServices& services, Respond respond) {
 }  // namespace
 
 void add_survey_operations(Operations& operations) {
-  const auto add = [&](const char* path, std::string_view what, Operation::Handler handler, std::string_view right,
+  const auto add = [&](const char* path, std::string_view what, Operation::Handler handler, Policy policy,
                        Operation::Schema schema, std::vector<Parameter> parameters = {}) {
     operations.push_back({.method = "GET",
                           .path = path,
                           .what = what,
                           .handler = handler,
-                          .command = right,
+                          .policy = policy,
                           .parameters = std::move(parameters),
                           .is_untimed = true,
                           .answer_schema = std::move(schema)});
   };
   constexpr Parameter kAfter{"query", "after_ms", "Only what was measured after this time, in milliseconds since 1970"};
-  add("/cluster/findings", "How the cluster is, and what needs attention", get_findings, "info",
+  const Policy description{"info", kNoLine, kAddsNothing};
+  add("/cluster/findings", "How the cluster is, and what needs attention", get_findings, description,
       admin::schema_of<admin::Diagnosis>);
   add("/cluster/samples", "The last hour of each node's rate, latency, memory, disk and lag",
-      get_measurements<&api::SurveyRequest::samples_after, samples_json>, "info", admin::schema_of<admin::Samples>,
+      get_measurements<&api::SurveyRequest::samples_after, samples_json>, description, admin::schema_of<admin::Samples>,
       {kAfter});
   add("/cluster/load", "The last hour of the load of the shards",
-      get_measurements<&api::SurveyRequest::loads_after, load_json>, "info", admin::schema_of<api::LoadMap>, {kAfter});
-  add("/cluster/slow", "The newest slow requests of all nodes", get_all_slow, "slowlog",
-      admin::schema_of<admin::SlowRequests>);
+      get_measurements<&api::SurveyRequest::loads_after, load_json>, description, admin::schema_of<api::LoadMap>,
+      {kAfter});
+  add("/cluster/slow", "The newest slow requests of all nodes", get_all_slow,
+      {"slowlog|get", counted_line("SLOWLOG GET"), kAddsNothing}, admin::schema_of<admin::SlowRequests>);
   // It shows keys, as the slow requests do.
-  add("/cluster/locks", "The locks that transactions over groups hold, the oldest first", get_locks, "slowlog",
-      nullptr);
+  add("/cluster/locks", "The locks that transactions over groups hold, the oldest first", get_locks,
+      {"slowlog|get", counted_line("txn/list"), kAddsNothing}, nullptr);
 }
 
 }  // namespace flux::server::http

@@ -30,7 +30,15 @@ AuditLine audit_submitted(const access::Principal& by, std::string_view bytes) {
       [&]<typename Body>(const Body& body) {
         std::string details;
         if constexpr (std::is_same_v<Body, ctrl::EndRestore>) {
-          for (const auto& [name, rules] : body.users) details += (details.empty() ? "sets the users " : " ") + name;
+          details = body.timeline == api::TimelineId() ? "cancels a whole restore" : "completes a whole restore";
+          if (!body.users.empty()) details += ", and sets the users";
+          for (const auto& [name, rules] : body.users) details += " " + name;
+        } else if constexpr (std::is_same_v<Body, ctrl::NoteRestore>) {
+          details = "closes the cluster for a whole restore";
+        } else if constexpr (std::is_same_v<Body, ctrl::NoteImport>) {
+          details = "closes keyspaces for an import from Redis";
+        } else if constexpr (std::is_same_v<Body, ctrl::EndImport>) {
+          details = "ends an import from Redis";
         } else if constexpr (std::is_same_v<Body, ctrl::SetQuota>) {
           details = "in keyspace " + body.wanted.keyspace;
         } else if constexpr (requires { details = body.keyspace; }) {
@@ -62,10 +70,20 @@ AuditLine audit_restore(const access::Principal& by, const api::RestoreCall& cal
       call);
 }
 
+AuditLine audit_recovery(const access::Principal& by, std::string_view call) {
+  // In the order of node::RecoveryCall.
+  constexpr const char* kSteps[] = {"examines this node", "closes this node to clients and to the lost nodes",
+                                    "makes this node the only voter of a group", "raises the cluster version",
+                                    "removes the lost nodes, and begins a new timeline"};
+  const size_t number = Decoder(call).u8();
+  if (number == 0 || number > std::size(kSteps)) return {};
+  return by.audit("recover", kSteps[number - 1]);
+}
+
 }  // namespace
 
 AuditLine audit_tool_call(const access::Principal& principal, api::Tool tool, std::string_view call) {
-  if (tool == api::Tool::kRecovery) return principal.audit("recover", fmt::format("call {}", Decoder(call).u8()));
+  if (tool == api::Tool::kRecovery) return audit_recovery(principal, call);
   if (tool == api::Tool::kBackup) {
     const Result<api::BackupCall> backup = read_fields<api::BackupCall>(call, "a call");
     return backup.ok() ? audit_backup(principal, *backup) : AuditLine();

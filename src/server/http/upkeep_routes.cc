@@ -102,7 +102,7 @@ void add_upkeep_operations(Operations& operations) {
                           .path = path,
                           .what = what,
                           .handler = handler,
-                          .command = "info",
+                          .policy = {"info", kNoLine, kAddsNothing},
                           .answer_schema = std::move(schema)});
   };
   add_get("/cluster/backups", "The backups that agents have reported", get_upkeep<backups_json>,
@@ -110,22 +110,25 @@ void add_upkeep_operations(Operations& operations) {
   add_get("/cluster/timelines", "The restores and recoveries of the cluster", get_upkeep<timelines_json>, nullptr);
   add_get("/cluster/scrubs", "The newest comparison of each group's replicas", get_upkeep<scrubs_json>,
           admin::schema_of<admin::Scrubs>);
-  const auto add_call = [&](api::Tool tool, std::string_view what, Operation::Handler handler, std::string_view right,
+  const auto add_call = [&](api::Tool tool, std::string_view what, Operation::Handler handler, Policy policy,
                             size_t bytes_max) {
     operations.push_back({.method = "POST",
                           .path = std::string(api::path_of(tool)),
                           .what = what,
                           .handler = handler,
-                          .command = right,
+                          .policy = policy,
                           .body_type = "application/octet-stream",
                           .answer_type = "application/octet-stream",
                           .body_bytes_max = bytes_max});
   };
   using enum api::Tool;
-  add_call(kBackup, "A call of 'fluxkv backup'", post_call<kBackup>, "flux.backup", 1_MiB);
-  add_call(kRestore, "A call of 'fluxkv restore'", post_call<kRestore>, "flux.restore", api::kEntryBytesMax);
+  add_call(kBackup, "A call of 'fluxkv backup'", post_call<kBackup>, {"flux.backup", line_of_request(), kAddsNothing},
+           1_MiB);
+  add_call(kRestore, "A call of 'fluxkv restore'", post_call<kRestore>, {"flux.restore", line_of_request(), kAddsData},
+           api::kEntryBytesMax);
   operations.back().serves_export = only_describes;
-  add_call(kRecovery, "A call of 'fluxctl recover'", post_call<kRecovery>, "flux.cluster", 8_MiB);
+  add_call(kRecovery, "A call of 'fluxctl recover'", post_call<kRecovery>,
+           {kAdministration, line_of_request("recover"), kAddsNothing}, 8_MiB);
 }
 
 }  // namespace flux::server::http

@@ -12,7 +12,7 @@ namespace json = boost::json;
 
 void get_whoami(const Request& request, const LoopServices&, Respond respond) {
   json::object answer;
-  add_bytes(answer, "name", request.client.user);
+  add_bytes(answer, "name", request.client().user);
   respond({.body = pretty(std::move(answer))});
 }
 
@@ -23,7 +23,7 @@ void add_user_operations(Operations& operations) {
                         .path = "/whoami",
                         .what = "The name of the user who asks",
                         .handler = get_whoami,
-                        .command = kAnyUser});
+                        .policy = {kAnyUser, kNoLine, kAddsNothing}});
 }
 
 }  // namespace flux::server::http

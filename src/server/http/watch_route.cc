@@ -201,7 +201,7 @@ void watch(const Request& request, const LoopServices& services, Respond respond
   place.with_snapshot = snapshot == "yes";
   place.prefix = parameter(is_one_key ? "key" : "prefix", {});
   place.may_begin = may_begin == "yes";
-  place.by = request.client;
+  place.by = request.client();
   const Events::What what{.keyspace = services.admin->keyspace(place.keyspace).value_or(api::KeyspaceRef()),
                           .name = place.keyspace,
                           .prefix = place.prefix,

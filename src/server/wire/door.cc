@@ -17,6 +17,7 @@
 #include "net/wire.h"
 #include "server/access/judge.h"
 #include "server/audited_requests.h"
+#include "server/gate.h"
 #include "server/open_feed.h"
 #include "server/request_timer.h"
 #include "server/wire/visible_keys.h"
@@ -25,6 +26,18 @@
 
 namespace flux::server::wire {
 namespace {
+
+Status bind_sessions(const access::Principal& principal, const LoopServices& services, api::DecodedRequest& request) {
+  const auto bind = [&](uint64_t& id) -> Status {
+    FLUX_TRY(id, bind_session(principal, services, id));
+    return {};
+  };
+  for (api::Command& command : request.commands) {
+    if (auto* const open = std::get_if<api::OpenSession>(&command)) FLUX_RETURN_IF_ERROR(bind(open->client));
+    if (auto* const close = std::get_if<api::CloseSession>(&command)) FLUX_RETURN_IF_ERROR(bind(close->client));
+  }
+  return request.session.client != 0 ? bind(request.session.client) : Status();
+}
 
 // Limits for one connection. Above them, it is not read from.
 constexpr size_t kCallsMax = 4096;
@@ -404,6 +417,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     }
     if (!status.ok()) return answer_write(here, call, {.status = as_argument(std::move(status))});
     status = judge(here, login, access::check_write, here.request.view(), keyspace);
+    if (status.ok()) status = bind_sessions(login->principal, here.services, here.request);
     if (!status.ok()) return answer_write(here, call, {.status = std::move(status)});
     if (const std::optional<TraceContext> trace = call.timer.context()) here.request.trace = trace;
     api::WriteRequest request = here.request.view();
