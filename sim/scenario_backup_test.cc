@@ -331,7 +331,10 @@ TEST_F(ScenarioBackup, last_cut_of_another_cluster_outlives_a_prune_that_is_kill
   start();
   const auto follow = [this](const std::string& key) {
     const auto agent = make_agent({.is_continuous = true, .interval = Millis(100), .base_every = Millis(1'000)});
-    for (int i = 0; i < 8; ++i) put(key, std::to_string(i)), ASSERT_TRUE(run(*agent, Millis(400)).ok());
+    for (int i = 0; i < 8; ++i) {
+      put(key, std::to_string(i));
+      ASSERT_TRUE(run(*agent, Millis(400)).ok());
+    }
   };
   follow("old");
   const api::TimelineId old = inventory().progress.timeline;

@@ -150,6 +150,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="fluxkv", instance="n1"}', values: 1x70}
+      - {series: 'fluxkv_backup_incomplete{instance="n1"}', values: 1x70}
       - {series: 'fluxkv_txn_oldest_lock_seconds{instance="bad"}', values: 0+60x70}
       - {series: 'fluxkv_txn_oldest_lock_seconds{instance="good"}', values: 2x70}
       - {series: 'fluxkv_disk_free_bytes{instance="bad"}', values: 1000000000x70}
@@ -165,6 +166,7 @@ tests:
         eval_time: 70m
         exp_samples:
           - {value: 1, labels: '{alertname="FluxKVNoBackup"}'}
+          - {value: 1, labels: '{alertname="FluxKVBackupIncomplete"}'}
           - {value: 1, labels: '{alertname="FluxKVOldLock", instance="bad"}'}
           - {value: 1, labels: '{alertname="FluxKVDiskLow", instance="bad"}'}
           - {value: 1, labels: '{alertname="FluxKVFailedLogins", instance="bad"}'}
