@@ -91,8 +91,9 @@ class Restoration {
     if (wanted.empty() || !transfers_.empty()) return {};
     std::string names;
     for (const auto& [id, keyspace] : source_.keyspaces) names += (names.empty() ? "" : ", ") + keyspace.name;
-    return {ErrorCode::kNotFound,
-            fmt::format("the backup has no keyspace {}; it has {}", api::key_text(wanted), names)};
+    return {ErrorCode::kNotFound, fmt::format("the backup has no keyspace {} in its cut of {}; it has {}. If the "
+                                              "keyspace was dropped, give an earlier time with --at",
+                                              api::key_text(wanted), date_time_text(plan_.cut.time), names)};
   }
 
   static api::KeyRange range_of(const ctrl::Keyspace& keyspace) {
@@ -107,6 +108,14 @@ class Restoration {
     if (!api::is_reserved(transfer.name) || options_.is_whole) return {};
     if (!options_.prefix.empty() || !options_.beside.empty() || options_.until_flush)
       return invalid_argument("an etcd store is restored whole, without --prefix, --beside and --until-flush");
+    FLUX_TRY(const bool has_keys, has_user_keys(replay_, *transfer.source));
+    if (!has_keys && !options_.at) {
+      return {
+          ErrorCode::kNotFound,
+          fmt::format(
+              "the store {} has no keys in the cut of {}, so no store was replaced; choose an earlier time with --at",
+              transfer.source->name, date_time_text(plan_.cut.time))};
+    }
     if (!is_present || options_.replaces) return {};
     return {ErrorCode::kPrecondition,
             fmt::format("the cluster has the store {}; '--existing replace' replaces all of it, and '--as etcd:NAME' "

@@ -300,8 +300,11 @@ void find_function_writers(const Facts& facts, Findings& findings) {
        .severity = Severity::kWarning,
        .title = fmt::format("Users with limited rights may replace functions: {}", listed(facts.function_writers)),
        .cause = "FUNCTION LOAD is part of @write, and a function runs with the rights of its caller. So "
-                "these users can act as anyone who calls one. Take the right from them, or from their roles.",
-       .command = fmt::format("fluxctl user change {} -- -function", shell_word(facts.function_writers.front()))});
+                "these users can act as anyone who calls one. Take the right from them, or from their roles. A "
+                "selector that has it must be written anew.",
+       .command = facts.function_grantor.empty()
+                      ? "fluxctl user list"
+                      : fmt::format("fluxctl user change {} -- -function", shell_word(facts.function_grantor))});
 }
 
 }  // namespace

@@ -29,6 +29,7 @@ struct Facts {
   std::vector<Stream> streams;
   std::vector<api::QuotaUse> quotas;
   std::vector<std::string> function_writers;  // users who may replace functions, and are no administrators
+  std::string function_grantor;               // whose main rules give one of them that right; empty: selectors do
   bool is_being_founded = false;              // `self` has never seen a leader
 
   bool answers(NodeId node) const;

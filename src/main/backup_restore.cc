@@ -142,6 +142,10 @@ Status run_restore(const BackupFlags& flags) {
   } else if (done.kept > 0) {
     say(fmt::format("Kept {} that the cluster had.", counted(done.kept, "key")));
   }
+  if (!names_cut && !options.until_flush && done.stored == 0 && done.kept > 0) {
+    say("The cluster lacked no key of the newest cut. To get back keys that were deleted or dropped before that cut, "
+        "give an earlier time with --at.");
+  }
   name_differences(done.differences, !options.beside.empty());
   if (done.expired > 0) say(fmt::format("Left out {} whose time is over.", counted(done.expired, "key")));
   for (const std::string& note : done.notes) say(note);

@@ -61,17 +61,25 @@ void add_unknown_nodes(doctor::Facts& facts) {
   }
 }
 
-std::vector<std::string> function_writers(const access::UserTable& users) {
-  std::vector<std::string> names;
+bool may(const acl::User& user, const char* command) { return user.may({.command = acl::find_command(command)}); }
+bool may_write_functions(const acl::User& user) { return may(user, "function|load") || may(user, "function|restore"); }
+
+// The rule -function changes neither roles nor selectors.
+bool grants_functions_itself(const access::AccountPtr& account) {
+  if (account == nullptr) return false;
+  return may_write_functions({"", std::make_shared<const acl::Grants>(acl::Rules{.root = account->rules().root}), {}});
+}
+
+void note_function_writers(const access::UserTable& users, doctor::Facts& facts) {
   for (const auto& [name, account] : users.all()) {
-    const auto may = [&user = account->user](const char* command) {
-      return user.may({.command = acl::find_command(command)});
-    };
-    const bool is_administrator = may("acl|setuser") || may("flux.restore");
-    if (account->rules().on && !is_administrator && (may("function|load") || may("function|restore")))
-      names.push_back(name);
+    const bool is_administrator = may(account->user, "acl|setuser") || may(account->user, "flux.restore");
+    if (!account->rules().on || is_administrator || !may_write_functions(account->user)) continue;
+    facts.function_writers.push_back(name);
+    for (const std::string& role : account->rules().roles) {
+      if (grants_functions_itself(users.find(role))) facts.function_grantor = role;
+    }
+    if (grants_functions_itself(account)) facts.function_grantor = name;
   }
-  return names;
 }
 
 // The status, the cluster, the reports and the streams are asked for at the same time.
@@ -83,7 +91,7 @@ class FactGatherer : public std::enable_shared_from_this<FactGatherer> {
   void start() {
     const auto self = shared_from_this();
     facts_.quotas = services_.admin->quotas();
-    if (services_.access != nullptr) facts_.function_writers = function_writers(*services_.access->table());
+    if (services_.access != nullptr) note_function_writers(*services_.access->table(), facts_);
     services_.admin->status([self](const api::NodeStatus& status) {
       self->facts_.now = status.now;
       self->facts_.self = status.node_id;

@@ -59,6 +59,21 @@ def registered():
         yield cluster
 
 
+def test_an_emptied_store_and_a_dropped_keyspace_lead_to_an_earlier_time():
+    with Repository() as repository, registered() as cluster:
+        cluster.client().put(key=b"/app/old", value=b"v")
+        cluster.ctl("keyspace", "create", "shop")
+        repository.create(cluster)
+        cluster.client().delete(key=b"/app/old")
+        cluster.ctl("keyspace", "drop", "shop", "--yes")
+        repository.create(cluster)
+        cluster.client().put(key=b"/app/new", value=b"v")
+        for keyspace in ("etcd:default", "shop"):
+            assert "earlier time with --at" in repository.restore(cluster, "-k", keyspace, "--existing", "replace",
+                                                                  "--yes", code=1)
+        assert cluster.client().range(key=b"/app/new").kvs
+
+
 def test_a_cluster_that_is_founded_anew_neither_prunes_nor_refuses_its_old_backup():
     with Repository() as repository:
         with registered() as old:
@@ -344,6 +359,10 @@ def test_the_commands_of_findings_end_them():
     with Cluster(3, flags=["--replication", "1"]) as cluster:
         client_of(cluster).set("key", "value")
         cluster.ctl("user", "create", "app", "on", "nopass", "~*", "+@write")
+        cluster.ctl("user", "create", "writers", "off", "~*", "+@write")
+        cluster.ctl("user", "create", "member", "on", "nopass", "as:writers")
+        follow(cluster, findings(cluster)["function_rights"]["command"])
+        wait_for("one writer less", lambda: "member" not in findings(cluster)["function_rights"]["title"])
         for kind in ("one_copy", "function_rights"):
             follow(cluster, findings(cluster)[kind]["command"])
             wait_for(f"the end of {kind}", lambda kind=kind: kind not in findings(cluster))

@@ -138,7 +138,10 @@ void print_failback_steps(const backup::RecoveryReport& report) {
   }
   for (const auto& [id, fate] : report.groups) {
     if (fate.kind != FateKind::kDropped) continue;
-    fmt::print("The shards of group {0} are empty. Refill them from a backup: fluxkv restore --group {0}\n", id);
+    fmt::print(
+        "The shards of group {0} are empty. Refill them from the backup that FLUXKV_BACKUP_REPOSITORY names: fluxkv "
+        "restore --group {0}\n",
+        id);
   }
   if (report.lost.empty()) return;
   fmt::print("To bring the old nodes back, add them, and start them with --join and an empty data directory:\n");

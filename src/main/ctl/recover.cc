@@ -173,7 +173,10 @@ void print_next_steps(const RecoveryReport& report) {
   }
   for (const auto& [id, fate] : report.groups) {
     if (fate.kind != Fate::kDropped) continue;
-    fmt::print("The shards of group {0} are empty. Refill them from a backup: fluxkv restore --group {0}\n", id);
+    fmt::print(
+        "The shards of group {0} are empty. Refill them from the backup that FLUXKV_BACKUP_REPOSITORY names: fluxkv "
+        "restore --group {0}\n",
+        id);
   }
   if (report.lost.empty() && report.lacks_copies.empty()) return;
   fmt::print("To bring the lost nodes back, add them:\n");
