@@ -6,8 +6,10 @@
 #include <memory>
 
 #include "acl/commands.h"
+#include "api/rate_refusal.h"
 #include "server/find_keyspace.h"
 #include "server/index_groups.h"
+#include "server/paced_kv.h"
 #include "types/json.h"
 
 namespace flux::server {
@@ -306,7 +308,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
 }  // namespace
 
 void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, const access::Principal& principal,
-                IndexCall call, IndexDone done) {
+                IndexCall call, IndexDone done, api::TrafficGate* traffic) {
   const auto* const drop = std::get_if<DropIndex>(&call.what);
   if (drop != nullptr || std::holds_alternative<CreateIndex>(call.what)) {
     const std::string details =
@@ -315,13 +317,25 @@ void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, c
     done = with_audit(principal.audit(drop != nullptr ? "FT.DROPINDEX" : "FT.CREATE", details), std::move(done));
   }
   if (principal.caller() == nullptr) {
-    return std::make_shared<IndexJob>(loop, kv, admin, principal, std::move(call), std::move(done))->start();
+    const auto keyspace = admin.keyspace(call.keyspace.empty() ? api::kDefaultKeyspaceName : call.keyspace);
+    api::RateLimit* const limit = keyspace && traffic != nullptr ? traffic->limit_of(keyspace->id) : nullptr;
+    const Micros wait = limit != nullptr ? limit->reserve(1, loop.now(), PacedKv::kWaitMax) : Micros(0);
+    if (wait > PacedKv::kWaitMax) return done(api::rate_refusal());
+    const auto job = std::make_shared<IndexJob>(loop, kv, admin, principal, std::move(call), std::move(done));
+    return wait == Micros(0) ? job->start() : void(loop.call_after(wait, [job] { job->start(); }));
   }
   const std::string bytes = write_fields(call);
   principal.caller()->services().relay->send(
       {.words = {kRelayedIndexCall, bytes}}, [done = std::move(done)](const Result<std::string_view>& answer) mutable {
         done(answer.ok() ? read_fields<IndexAnswer>(*answer, "the answer about an index") : answer.status());
       });
+}
+
+void call_index(const LoopServices& services, const access::Principal& principal, IndexCall call, IndexDone done) {
+  std::optional<api::TrafficGate> traffic;
+  if (services.traffic != nullptr) traffic.emplace(*services.traffic);
+  call_index(*services.loop, *services.kv, *services.admin, principal, std::move(call), std::move(done),
+             traffic ? &*traffic : nullptr);
 }
 
 }  // namespace flux::server

@@ -8,6 +8,7 @@
 #include <variant>
 #include <vector>
 
+#include "api/traffic.h"
 #include "index/group_reads.h"
 #include "index/query.h"
 #include "server/access/principal.h"
@@ -80,9 +81,11 @@ inline constexpr std::string_view kIndexExists = "Index already exists";
 inline constexpr std::string_view kUnknownIndex = "Unknown index name";
 
 // Judges the call as the command FT.* that does the same, for all keys with the prefixes of the index. `done` may run
-// inside the call.
+// inside the call. With `traffic`, the call first waits for the rate of its keyspace.
 using IndexDone = absl::AnyInvocable<void(Result<IndexAnswer>)>;
 void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, const access::Principal& principal,
-                IndexCall call, IndexDone done);
+                IndexCall call, IndexDone done, api::TrafficGate* traffic = nullptr);
+// The same for a door that leaves the rate to its services.
+void call_index(const LoopServices& services, const access::Principal& principal, IndexCall call, IndexDone done);
 
 }  // namespace flux::server

@@ -173,6 +173,38 @@ def test_limited_users_learn_and_change_nothing_foreign():
         assert state() == before
 
 
+def test_a_value_is_shown_only_by_the_right_to_its_own_command():
+    with marked() as (cluster, admin, _):
+        stub = Stub(cluster.nodes[0], basic("indirect"))
+        add_user(admin, "indirect", "~* +getrange +getex +exists")
+        key = b"foreign:string"
+        calls = {"Get": kv.GetRequest(key=key), "BatchGet": kv.BatchGetRequest(keys=[key]),
+                 "Txn": kv.TxnRequest(then=[{"get": {"key": key}}])}
+        for name, request in calls.items():
+            assert call(stub, "/fluxkv.v1.KV/" + name, [request])[0] == grpc.StatusCode.PERMISSION_DENIED, name
+        admin.delete(KEY, key)
+        for rules, shows in (("+flux.scan", False), ("+dump", True)):
+            add_user(admin, "indirect", rules)
+            scan = migration.DESCRIPTOR.services_by_name["Migration"].methods_by_name["Scan"].input_type._concrete_class
+            assert (VALUE in call(stub, "/fluxkv.v1.Migration/Scan", [scan(hash_end=16383)])[1]) == shows
+
+
+def test_searches_keep_to_the_rate_of_their_keyspace_at_every_door():
+    with marked() as (cluster, _, _), Gateway(cluster) as gateway:
+        node = cluster.nodes[0]
+        cluster.ctl("quota", "set", "default", "--rate", "50")
+        stub, relayed = Stub(node), connect(gateway)
+        doors = {"HTTP": lambda: ask(node.http, "GET", "/search/mail")[0] == 200,
+                 "gRPC": lambda: call(stub, "/fluxkv.v1.Index/Search", [index_pb.SearchRequest(name="mail")])[1],
+                 "gateway": lambda: relayed.execute_command("FT.SEARCH mail *")}
+
+        def is_slow(search):
+            began = time.monotonic()
+            return all(search() for _ in range(100)) and time.monotonic() - began > 1
+        for name, search in doors.items():
+            wait_for(f"the rate at {name}", lambda search=search: is_slow(search), 5)
+
+
 def test_no_call_passes_a_unique_field_or_a_full_quota():
     with marked() as (cluster, admin, _):
         node = cluster.nodes[0]
@@ -245,6 +277,8 @@ def test_etcd_shows_a_limited_user_nothing_and_records_what_root_does():
         stream.find("etcd auth disable", user="root", outcome="ok")
         stream.find("etcd snapshot save", user="clerk", outcome="denied")
         stream.find("etcd kv/range", user="clerk", outcome="denied")
+        etcdctl(port, "del", KEY[:-1], "--prefix")
+        stream.find("etcd del", details="a range of keys", outcome="ok")
         etcdctl(port, "del", "", "--prefix")
         stream.find("etcd del", details="all keys", outcome="ok")
         assert not marks_in(stream.path.read_text())

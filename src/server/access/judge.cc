@@ -306,6 +306,11 @@ Status check_write(Principal& principal, const api::WriteRequest& request, std::
   return {};
 }
 
+Status check_get(Principal& principal, std::span<const std::string_view> keys, bool is_batch) {
+  if (is_batch) return check_any(principal, {.command = id<"mget">(), .keys = keys}, {id<"get">()});
+  return principal.check({.command = id<"get">(), .keys = keys});
+}
+
 Status check_listing(Principal& principal, const api::ReadRequest& request, std::string_view keyspace) {
   FLUX_RETURN_IF_ERROR(check_keyspace(principal, request.keyspace, keyspace));
   if (std::holds_alternative<api::RandomKeyRequest>(request.what))

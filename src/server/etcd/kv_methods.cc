@@ -54,14 +54,19 @@ const store::Put* only_put_of(const store::Txn& txn) {
                                                                 : nullptr;
 }
 
-// As FLUSHDB does.
-bool deletes_all(const store::Txn& txn) {
-  bool does = false;
+constexpr std::string_view kAllKeys = "all keys";
+
+// The deletion of a range can empty a store, as FLUSHDB does. Returns what the audit stream calls the widest; empty if
+// none.
+std::string_view deleted_range(const store::Txn& txn) {
+  bool has_range = false, has_all = false;
   txn.for_each_step([&](const store::Step& step) {
     const auto* const deletion = std::get_if<store::Delete>(&step);
-    does = does || (deletion != nullptr && deletion->range.is_open() && deletion->range.key == store::Range::all().key);
+    if (deletion == nullptr || deletion->range.is_single()) return;
+    has_range = true;
+    has_all = has_all || (deletion->range.is_open() && deletion->range.key == store::Range::all().key);
   });
-  return does;
+  return has_all ? kAllKeys : has_range ? "a range of keys" : "";
 }
 
 // Runs a transaction, completes the lists that its steps return, and then answers.
@@ -87,8 +92,10 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
   void send(const store::Txn& txn) {
     const uint16_t number = txn.number();
     if (number == store::Txn::kPutting && !call_->check_room()) return void(call_->context().facts.lacks_space = true);
-    if (number != store::Txn::kReading && deletes_all(txn))
-      call_->audit(line_for_each("etcd del"), is_plain_ ? "all keys" : "all keys, if a transaction took that branch,");
+    if (const std::string_view range = number != store::Txn::kReading ? deleted_range(txn) : ""; !range.empty()) {
+      call_->audit(range == kAllKeys ? line_for_each("etcd del") : counted_line("etcd del"),
+                   std::string(range) + (is_plain_ ? "" : ", if a transaction took that branch,"));
+    }
     call_->set_serializable(is_serializable(request_));
     const store::Put* const put = only_put_of(txn);
     if (put == nullptr || !Joiner<store::Put>::takes(*put))

@@ -40,7 +40,7 @@ proto::IndexStatus index_status_message(const IndexAnswer& answer) {
 
 template <typename Describe>
 void send_index_call(const LoopServices& services, const rpc::CallPtr& call, IndexCall asked, Describe describe) {
-  call_index(*services.loop, *services.kv, *services.admin, *context_of(*call).principal, std::move(asked),
+  call_index(services, *context_of(*call).principal, std::move(asked),
              [call, describe](const Result<IndexAnswer>& found) {
                found.ok() ? answer(*call, describe(*found)) : fail(*call, found.status());
              });

@@ -7,6 +7,7 @@
 #include "api/command_scope.h"
 #include "api/limits.h"
 #include "base/entropy.h"
+#include "server/access/judge.h"
 #include "server/door_call.h"
 #include "server/grpc/convert.h"
 #include "server/grpc/services.h"
@@ -79,6 +80,13 @@ void put(const proto::PutRequest& request, const LoopServices& services, const C
   }));
 }
 
+// Fails the call otherwise.
+bool may_get(rpc::Call& call, std::span<const std::string_view> keys, bool is_batch = false) {
+  const Status status = access::check_get(*context_of(call).principal, keys, is_batch);
+  if (!status.ok()) fail(call, status);
+  return status.ok();
+}
+
 void get(const proto::GetRequest& request, const LoopServices& services, const CallPtr& call) {
   const Result<api::KeyspaceRef> keyspace = keyspace_of(request.keyspace(), *services.admin);
   if (!keyspace.ok()) return fail(*call, keyspace.status());
@@ -87,7 +95,7 @@ void get(const proto::GetRequest& request, const LoopServices& services, const C
   const std::string_view key = request.key();
   api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}}, .keyspace = *keyspace};
   level->set_in(read);
-  if (!prepare(*call, read, request.keyspace())) return;
+  if (!may_get(*call, {&key, 1}) || !prepare(*call, read, request.keyspace())) return;
   services.kv->read(read, [call](const api::ReadReply& reply) {
     context_of(*call).timer.set_stages(reply.stages);
     if (!reply.status.ok()) return fail(*call, reply.status);
@@ -133,7 +141,7 @@ void batch_get(const proto::BatchGetRequest& request, const LoopServices& servic
   if (keys.empty()) return fail(*call, invalid_argument("there are no keys in the request"));
   api::ReadRequest read{.what = api::GetRequest{.keys = keys}, .keyspace = *keyspace};
   level->set_in(read);
-  if (!prepare(*call, read, request.keyspace())) return;
+  if (!may_get(*call, keys, true) || !prepare(*call, read, request.keyspace())) return;
   services.kv->read(read, [call](const api::ReadReply& reply) {
     context_of(*call).timer.set_stages(reply.stages);
     if (!reply.status.ok()) return fail(*call, reply.status);
@@ -243,6 +251,8 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
     for (const proto::Operation& operation : *operations) {
       Result<api::Command> command = command_of(operation);
       if (!command.ok()) return fail(*call, command.status());
+      const std::string_view key = key_of(operation);
+      if (operation.has_get() && !may_get(*call, {&key, 1})) return;
       commands.push_back(std::move(command).value());
     }
   }

@@ -89,6 +89,11 @@ Result<bool> send_piece(SlotScan& scan, std::string_view key, const api::ReadRep
 }
 
 Result<bool> send_value(SlotScan& scan, std::string_view key, const api::ReadReply& reply) {
+  // FLUX.SCAN shows only the values of strings.
+  if (reply.status.ok() && reply.items[0].found && reply.items[0].type != api::ValueType::kString) {
+    FLUX_RETURN_IF_ERROR(
+        context_of(*scan.call).principal->check({.command = acl::find_command("dump"), .keys = {&key, 1}}));
+  }
   if (scan.pieces) return send_piece(scan, key, reply);
   if (reply.status.code() == ErrorCode::kTooLarge) return scan.pieces.emplace(), false;
   FLUX_RETURN_IF_ERROR(reply.status);

@@ -173,7 +173,7 @@ void serve_index(const Request& request, const LoopServices& services, Respond r
   Result<IndexAction> action = action_of(request);
   if (!action.ok()) return respond(error_response(action.status()));
   const size_t slash = request.path.find('/', 1);
-  call_index(*services.loop, *services.kv, *services.admin, *request.principal,
+  call_index(services, *request.principal,
              {parameter_of(request, "keyspace"), slash == std::string::npos ? "" : request.path.substr(slash + 1),
               *std::move(action)},
              [respond = std::move(respond)](const Result<IndexAnswer>& answer) mutable {

@@ -249,7 +249,8 @@ class DoorRelayHost final : public RelayHost {
     call_index(context->loop, context->kv, context->admin, user, *std::move(call),
                lifetime_.guard([done = std::move(done)](const Result<IndexAnswer>& answer) mutable {
                  answer.ok() ? done(std::string_view(write_fields(*answer))) : done(answer.status());
-               }));
+               }),
+               context->traffic ? &*context->traffic : nullptr);
   }
 
   void subscribe(const access::Principal& user, const RelayRequest& request, SubscriptionKind kind, RelayDone done) {
