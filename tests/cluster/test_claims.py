@@ -61,6 +61,7 @@ def registered():
 
 def test_an_emptied_store_and_a_dropped_keyspace_lead_to_an_earlier_time():
     with Repository() as repository, registered() as cluster:
+        client_of(cluster).set("other", "v")
         cluster.client().put(key=b"/app/old", value=b"v")
         cluster.ctl("keyspace", "create", "shop")
         repository.create(cluster)
