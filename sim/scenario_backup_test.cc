@@ -305,9 +305,11 @@ TEST_F(ScenarioBackup, B12_rebuilt_cluster_with_the_same_id) {
   put("new", "1");
   ASSERT_TRUE(run(*make_agent(kFollowing), Millis(1'000)).ok());
   EXPECT_NE(inventory().progress.timeline, old);
-  EXPECT_EQ(restored(now()), site->values());
-  Site fresh(333, 1, with(1, 1, 1));
+  Site fresh(333, 1, with(1, 1, 1)), other(334, 1, with(1, 1, 1));
   EXPECT_EQ(restore(fresh, {}).status().code(), ErrorCode::kPrecondition);
+  EXPECT_EQ(restore(fresh, {.at = now()}).status().code(), ErrorCode::kPrecondition);
+  ASSERT_TRUE(restore(other, {.timeline = inventory().progress.timeline}).ok());
+  EXPECT_EQ(other.values(), site->values());
   ASSERT_TRUE(restore(fresh, {.timeline = old}).ok());
   EXPECT_EQ(fresh.values(), (std::map<std::string, std::string>{{"default/old", "1"}}));
 }

@@ -195,7 +195,8 @@ TEST_F(ScenarioRestore, timeline_of_an_empty_cluster_hides_no_keys) {
   };
   prune_all();
   Site fresh(347, 1, with(1, 1, 1));
-  EXPECT_NE(restore(fresh, {}).status().message().find("has no keys"), std::string::npos);
+  const std::string choice = fmt::format("--timeline {:016x}", wanted.value());
+  EXPECT_NE(restore(fresh, {}).status().message().find(choice), std::string::npos);
   EXPECT_EQ(restore(fresh, {.timeline = wanted}).value().stored, 1U);
   put("new", "v");
   create();

@@ -115,7 +115,7 @@ Result<Micros> Agent::copy_bases() {
 
 Status Agent::mend_repository() {
   constexpr std::string_view kAdvice = "no rule of expiry and no other program may delete objects there";
-  if (const Status config = repository_.check_config(); !config.ok()) {
+  if (Status config = repository_.check_config(); !config.ok()) {
     if (!is_damage(config)) return config;
     // The cluster raises the alarm, also if this agent ends.
     if (!std::exchange(lacks_config_, true) || connection_.now() >= next_report_at_) std::ignore = report();
@@ -125,7 +125,7 @@ Status Agent::mend_repository() {
   if (std::exchange(lacks_config_, false)) next_report_at_ = {};
   FLUX_RETURN_IF_ERROR(chain_.retry());
   if (chain_.complete_at() != WallMillis()) {
-    const Status found = watch_.look(chain_.bases_of_cut(), newest_cut().link);
+    Status found = watch_.look(chain_.bases_of_cut(), newest_cut().link);
     if (!found.ok() && !is_damage(found)) return found;
     if (!found.ok()) {
       FLUX_TRY(const std::vector<std::string> pieces, repository_.store().list("base/", ""));

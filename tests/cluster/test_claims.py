@@ -1,5 +1,5 @@
-"""Goal: a tool's word holds when one acts on it. The tests run advised commands as they are printed, restore the backups
-that look fresh, and stop the nodes that may stop."""
+"""Goal: a tool's word holds when one acts on it. The tests run advised commands as they are printed, restore the
+backups that look fresh, and stop the nodes that may stop."""
 import contextlib
 import json
 import os
@@ -26,8 +26,10 @@ def shell(cluster, command, repository=None):
     variables = {"PATH": f"{BIN}:{os.environ['PATH']}", "FLUXCTL_ENDPOINTS": ",".join(
         f"127.0.0.1:{node.http}" for node in cluster.running())}
     if repository:
-        variables |= {"FLUXKV_BACKUP_REPOSITORY": repository.flags[0], "FLUXKV_BACKUP_KEY_FILE": str(repository.flags[2])}
-    done = subprocess.run(["sh", "-c", command], env=variables, cwd=cluster.dir, capture_output=True, text=True, timeout=240)
+        variables |= {"FLUXKV_BACKUP_REPOSITORY": repository.flags[0],
+                      "FLUXKV_BACKUP_KEY_FILE": str(repository.flags[2])}
+    done = subprocess.run(["sh", "-c", command], env=variables, cwd=cluster.dir, capture_output=True, text=True,
+                          timeout=240)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -108,7 +110,8 @@ def test_a_restore_shows_histories_that_compete():
                 repository.backup("prune", "--keep", "1ms", "--yes")
                 said = repository.restore(new, "--all-keyspaces", "--yes", code=1)
                 (other,) = [line.split()[:2] for line in said.splitlines() if "ends at" in line and "own" not in line]
-                assert other[1] in repository.restore(new, "--all-keyspaces", "--at", "2100-01-01T00:00:00Z", "--yes", code=1)
+                late = ["--all-keyspaces", "--at", "2100-01-01T00:00:00Z", "--yes"]
+                assert other[1] in repository.restore(new, *late, code=1)
                 client_of(new).flushdb()
                 wait_for("the flush", lambda: repository.list()["flushes"])
                 assert other[1] in repository.restore(new, "-k", "default", "--yes", code=1)
@@ -176,7 +179,8 @@ def test_the_advice_after_a_dropped_group_brings_back_its_keys_and_its_etcd_stor
             next(node for node in cluster.nodes if any(each["id"] == group for each in node.status()["groups"])).kill()
             survivors = ",".join(node.name for node in cluster.running())
             said = follow(cluster, f"fluxctl recover --keep {survivors} --drop-group {group}")
-            wait_for("a cut of the new timeline", lambda: len({each["timeline"] for each in repository.list()["spans"]}) == 2)
+            wait_for("a cut of the new timeline",
+                     lambda: len({each["timeline"] for each in repository.list()["spans"]}) == 2)
             said = follow(cluster, re.search(r"fluxkv restore .*", said)[0], repository)
             assert contents(cluster) == expected
             for flags in (re.search(r"restore it with (.*)", said)[1], "-k etcd:default --existing replace"):
@@ -209,7 +213,8 @@ def test_an_agent_mends_a_bucket_whose_objects_expire():
                 with bucket.lock:
                     bucket.objects = {name: data for name, data in bucket.objects.items() if not name.startswith(part)}
                     errors = repository.log.read_text().count("no rule of expiry")
-                wait_for("the alarm", lambda known=errors: repository.log.read_text().count("no rule of expiry") > known)
+                wait_for("the alarm",
+                         lambda known=errors: repository.log.read_text().count("no rule of expiry") > known)
                 restore = f"fluxkv restore -k default --as copy{number} --yes"
                 wait_for("a backup", lambda line=restore: shell(cluster, line, repository)[0] == 0)
                 assert client_of(cluster, db=f"copy{number}").dbsize() == 100
@@ -261,7 +266,8 @@ def test_an_agent_waits_for_its_credentials():
         bucket.token, accepted = "not yet known", bucket.token
         place = f"s3://b/repo?endpoint={bucket.endpoint}&sts-endpoint={bucket.endpoint}"
         with unittest.mock.patch.dict(os.environ, AWS_WEB_IDENTITY_TOKEN_FILE=str(token), AWS_ROLE_ARN=ROLE):
-            listing = subprocess.Popen([BIN / "fluxkv", "backup", "list", place, *repository.flags[1:]], stdout=subprocess.DEVNULL)
+            listing = subprocess.Popen([BIN / "fluxkv", "backup", "list", place, *repository.flags[1:]],
+                                       stdout=subprocess.DEVNULL)
         wait_for("a refusal", lambda: "InvalidIdentityToken" in bucket.refusals)
         bucket.token = accepted
         assert listing.wait(60) == 0
@@ -376,7 +382,8 @@ def test_the_commands_of_findings_end_them():
             agent.kill()
             agent.wait()
         with Cluster(1) as fresh:
-            fluxkv("restore", "file:backups", "--key-file", "backup.key", "--connect", endpoints(fresh), "--yes", cwd=cluster.dir)
+            fluxkv("restore", "file:backups", "--key-file", "backup.key", "--connect", endpoints(fresh), "--yes",
+                   cwd=cluster.dir)
             assert client_of(fresh).get("key") == b"value"
         for node in cluster.nodes[1:]:
             node.kill()

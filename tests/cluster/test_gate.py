@@ -1,5 +1,5 @@
-"""Goal: no route, gRPC method or method of etcd gets around rights, quotas, unique fields or the audit stream. The tests
-walk all of them, and judge by marked keys, values and secrets, and by what an administrator sees afterwards."""
+"""Goal: no route, gRPC method or method of etcd gets around rights, quotas, unique fields or the audit stream. The
+tests walk all of them, and judge by marked keys, values and secrets, and by what an administrator sees afterwards."""
 import base64
 import contextlib
 import http.client
@@ -80,7 +80,8 @@ def filled(message, key, shape, depth=0):
                 field.containing_oneof.name):
             continue
         if field.message_type:
-            if depth < 2 and not field.message_type.GetOptions().map_entry and (field.name != "fields" or "hash" in shape):
+            is_map = field.message_type.GetOptions().map_entry
+            if depth < 2 and not is_map and (field.name != "fields" or "hash" in shape):
                 part = getattr(message, field.name)
                 filled(part.add() if is_list else part, key, shape, depth + 1)
         elif field.name == "words":
@@ -164,7 +165,8 @@ def test_limited_users_learn_and_change_nothing_foreign():
 
         def state():
             return ({key: admin.dump(key) for key in admin.keys("foreign:*")}, admin.ttl("foreign:string"),
-                    admin.acl_list(), admin.execute_command("FT._LIST"), get(cluster.nodes[0], "/cluster")["config_num"])
+                    admin.acl_list(), admin.execute_command("FT._LIST"),
+                    get(cluster.nodes[0], "/cluster")["config_num"])
         before, answers = state(), {}
         for user, key in itertools.product(LIMITED, ("foreign:string", "foreign:hash")):
             for name, text in walk([cluster.nodes[0], gateway], user, key):
@@ -261,8 +263,8 @@ def test_etcd_shows_a_limited_user_nothing_and_records_what_root_does():
         stream.find("etcd user add", details="root", door="etcd", outcome="ok", address="127.0.0.1:")
         root, clerk = (cluster.client().authenticate(name=name, password=password).token
                        for name, password in (("root", SECRET), ("clerk", "any")))
-        of_keys = json.dumps({"key": "AA==", "range_end": "AA==", "create_request": {"key": "AA==", "range_end": "AA==",
-                                                                                      "start_revision": 1}})
+        of_keys = json.dumps({"key": "AA==", "range_end": "AA==",
+                              "create_request": {"key": "AA==", "range_end": "AA==", "start_revision": 1}})
         for route in sorted(etcd_routes(), key=lambda each: each == "auth/disable"):
             is_of_keys = route.startswith(("kv/", "watch", "lock/", "election/")) and route != "kv/compaction"
             body = of_keys if is_of_keys else '{"name": "x", "user": "x", "role": "x"}'
@@ -272,7 +274,8 @@ def test_etcd_shows_a_limited_user_nothing_and_records_what_root_does():
             if status == 403 and not is_of_keys and route not in only_read:
                 count = sum(line["user"] == "root" for line in stream.lines())
                 ask(port, "POST", "/v3/" + route, body, Authorization=root)
-                wait_for(f"a line of {route}", lambda n=count: sum(each["user"] == "root" for each in stream.lines()) > n)
+                wait_for(f"a line of {route}",
+                         lambda n=count: sum(each["user"] == "root" for each in stream.lines()) > n)
         assert len(etcd_routes()) > 45
         stream.find("etcd auth disable", user="root", outcome="ok")
         stream.find("etcd snapshot save", user="clerk", outcome="denied")
@@ -291,7 +294,8 @@ def test_wrong_passwords_at_the_door_of_etcd_are_counted_and_delayed():
         assert cluster.client().authenticate(name="root", password="right").token
         began = time.monotonic()
         for name in ["root"] * 9 + [SECRET]:
-            assert "authentication failed" in etcd_api.refusal(cluster.client().authenticate, name=name, password=SECRET)[1]
+            refusal = etcd_api.refusal(cluster.client().authenticate, name=name, password=SECRET)
+            assert "authentication failed" in refusal[1]
         assert time.monotonic() - began > 0.7 and cluster.metric_sum("fluxkv_failed_logins_total") == 10
         stream.find("login", user="root", door="etcd", outcome="denied")
         stream.find("login", user="(no such user)", door="etcd")
@@ -325,6 +329,7 @@ def test_a_session_serves_only_its_user():
             for server in (node, gateway):
                 assert "session_expired" in send(server, thief, "shop:own")[1]
                 ask(server.http, "DELETE", f"/session/{session}", Authorization=basic(thief))
-            request = kv.ExecuteRequest(words=[b"GETSET", b"shop:own", b"x"], session={"id": int(session), "sequence": 1})
+            request = kv.ExecuteRequest(words=[b"GETSET", b"shop:own", b"x"],
+                                        session={"id": int(session), "sequence": 1})
             assert VALUE not in call(Stub(node, basic(thief)), "/fluxkv.v1.KV/Execute", [request])[1]
             assert all(VALUE in send(server, owner, "foreign:string")[1] for server in (node, gateway))

@@ -102,12 +102,12 @@ TEST_F(Providers, CredentialsThatS3RefusesAreReplaced) {
 
 TEST_F(Providers, AFailureOfTheTokenServiceRepeatsNoSecret) {
   service.play({{.bytes = MockS3::answer(400,
-                                         "<ErrorResponse><Error><Code>InvalidIdentityToken</Code>"
+                                         "<ErrorResponse><Error><Code>IDPRejectedClaim</Code>"
                                          "<Message>bad: hunter2</Message></Error></ErrorResponse>")},
                 lend("hunter2", "soon")});
   const Status refused = open_as_pod()->get("a").status();
   EXPECT_EQ(refused.code(), ErrorCode::kPermissionDenied);
-  EXPECT_THAT(refused.message(), AllOf(HasSubstr("InvalidIdentityToken"), Not(HasSubstr("hunter2"))));
+  EXPECT_THAT(refused.message(), AllOf(HasSubstr("IDPRejectedClaim"), Not(HasSubstr("hunter2"))));
   EXPECT_THAT(open_as_pod()->get("a").status().message(),
               AllOf(HasSubstr("no credentials"), Not(HasSubstr("hunter2"))));
   EXPECT_EQ(server.connections(), 0U);
