@@ -94,6 +94,13 @@ TEST_F(DiagnosisTest, if_all_disks_are_full_a_stop_needs_consent_and_no_wait) {
   EXPECT_THAT(verdict.pauses, ElementsAre(HasSubstr("no new data")));
 }
 
+TEST_F(DiagnosisTest, a_node_without_a_vote_gets_no_yes_while_a_group_lacks_its_quorum) {
+  const NodeId bystander(9);
+  EXPECT_THAT(judge_stop(facts.cluster, facts.nodes, bystander).pauses, IsEmpty());
+  facts.nodes[1].answers = facts.nodes[2].answers = false;
+  EXPECT_THAT(judge_stop(facts.cluster, facts.nodes, bystander).pauses, ElementsAre(HasSubstr("no new data")));
+}
+
 TEST_F(DiagnosisTest, an_agent_without_a_cut_is_no_backup) {
   backup().complete_at = {};
   backup().reported = facts.now;

@@ -17,10 +17,14 @@ class StopJudge {
       : cluster_(cluster), nodes_(nodes), stopped_(stopped) {}
 
   void judge_voters(const api::GroupView& group) {
-    if (std::ranges::count(group.voters, stopped_) == 0) return;
+    const Quorum quorum(cluster_, nodes_, group);
+    if (std::ranges::count(group.voters, stopped_) == 0) {
+      // The stop makes nothing worse, but a yes would say that the group serves.
+      if (quorum.spare_voters({}) < 0) refusals_[hindered(quorum, group.voters)].push_back(group.id);
+      return;
+    }
     if (group.voters.size() < 3)
       return pauses_["the quorum with this node; give them three voters"].push_back(group.id);
-    const Quorum quorum(cluster_, nodes_, group);
     if (quorum.spare_standbys({stopped_}) < 0) {
       (quorum.spare_standbys({}) < 0 ? refusals_ : waits_)[hindered(quorum, standbys_of(cluster_, group))].push_back(
           group.id);
