@@ -181,12 +181,14 @@ def test_hashes_whose_fields_have_all_expired_neither_fail_a_restore_nor_replace
     with Cluster(1) as cluster, Repository() as repository, Cluster(1) as fresh:
         client, fields = client_of(cluster), {f"field{i}": "v" * 100 for i in range(2000)}
         fill(client, 30_000)
-        for key in ("small", "large", "partly"):
-            client.hset(key, mapping=fields if key == "large" else {"field0": 1})
         client.hset("partly", "stays", 1)
-        for key in ("small", "large", "partly"):
-            client.execute_command("HPEXPIRE", key, 1500, "FIELDS", len(fields), *fields)
-        repository.create(cluster)
+        for millis in (1500, 6000, 24_000):  # until the fields outlive the backup
+            for key in ("small", "large", "partly"):
+                client.hset(key, mapping=fields if key == "large" else {"field0": 1})
+                client.execute_command("HPEXPIRE", key, millis, "FIELDS", len(fields), *fields)
+            repository.create(cluster)
+            if client.exists("small"):
+                break
         wait_for("the expiry", lambda: client.exists("small", "large") == 0 and client.hlen("partly") == 1)
         repository.restore(fresh, "--yes")
         assert client_of(fresh).dbsize() == 30_001 and client_of(fresh).hgetall("partly") == {b"stays": b"1"}
