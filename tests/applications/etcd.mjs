@@ -5,8 +5,7 @@ import { Etcd3 } from "etcd3";
 
 async function usesKeysAndWatches(client) {
   const watcher = await client.watch().prefix("app/").withPreviousKV().create();
-  await client.put("app/a").value("1");
-  await once(watcher, "put");
+  await Promise.all([once(watcher, "put"), client.put("app/a").value("1")]);
   const changed = once(watcher, "put");
   await client.if("app/a", "Value", "==", "1").then(client.put("app/a").value("2")).commit();
   const [now, before] = await changed;
