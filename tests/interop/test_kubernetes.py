@@ -75,11 +75,14 @@ def roll_out(api, image, each_round=lambda: None):
                     {"status": {"phase": "Running", "conditions": ready_condition()}}, "PATCH")
 
     def are_old_pods_gone():
-        """A deletion that has lost its leader halfway is left to the kubelet."""
+        """A deletion that has lost its leader halfway is left to the kubelet. A controller with an old cache may make
+        pods for a ReplicaSet that a restore has taken away, and those are left to the garbage collector."""
         found = pods(api)
+        sets = api.get(DEPLOYMENTS.replace("deployments", "replicasets"))["items"]
+        owners = {each["metadata"]["uid"] for each in sets}
         for pod in found:
-            if "deletionTimestamp" in pod["metadata"]:
-                print(f"   the kubelet deletes {pod['metadata']['name']}")
+            if "deletionTimestamp" in pod["metadata"] or pod["metadata"]["ownerReferences"][0]["uid"] not in owners:
+                print(f"   the test deletes {pod['metadata']['name']}")
                 api.ask(f"{POD_PATH}/{pod['metadata']['name']}", method="DELETE")
         return [pod["spec"]["containers"][0]["image"] for pod in found] == [image] * PODS
 
