@@ -18,7 +18,7 @@ class ChainWriter {
   const std::map<api::GroupLife, Tail>& stored_tails() const { return stored_tails_; }
   // The repository has every write before this time. 0: it has no cut.
   WallMillis complete_at() const { return complete_at_; }
-  // Those that the newest cut needs.
+  // Returns the bases that the newest cut needs.
   std::vector<Base> bases_of_cut() const;
   size_t gathered_bytes() const { return gathered_bytes_; }
 

@@ -51,7 +51,7 @@ NodeSet Quorum::able(const std::vector<NodeId>& members, const NodeSet& lost) co
   for (const NodeId node : members) {
     if (!lost.contains(node) && own_hindrance(node).empty()) left.insert(node);
   }
-  // Those that stay all reach each other, so each of them can lead.
+  // The nodes that stay all reach each other, so each of them can lead.
   const auto broken_links = [&](NodeId node) {
     return std::ranges::count_if(left, [&](NodeId other) { return are_parted(node, other); });
   };

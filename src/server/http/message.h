@@ -51,7 +51,7 @@ struct Request {
   bool is_from_own_page = false;           // see browser_guard.h
   bool is_long = false;                    // see long_request.h
 
-  // Who sends it, for the audit stream.
+  // The sender of the request, for the audit stream.
   access::Client client() const;
   // The value of a header; nullopt if there is none. kInvalidArgument if it is empty or comes more than once.
   Result<std::optional<std::string>> header(std::string_view name) const;
