@@ -42,6 +42,7 @@ void Inflight::clear() {
 void Progress::become_probe() {
   state = ProgressState::kProbe;
   next = match + 1;
+  probed = Index();
   probe_sent = false;
   inflight.clear();
 }
@@ -64,6 +65,7 @@ void Progress::become_snapshot() {
 void Progress::on_sent(Index last, size_t bytes) {
   if (state == ProgressState::kProbe) {
     probe_sent = true;
+    probed = next;
   } else {
     FLUX_CHECK(state == ProgressState::kReplicate);
     // Only the loss of entries is noticed, so an append without any must not take a place in the window.

@@ -48,6 +48,8 @@ struct Progress {
   Index next;
   // In kProbe: an append was sent and not yet answered.
   bool probe_sent = false;
+  // In kProbe: `next` when the last append was sent.
+  Index probed;
   // In kReplicate: the appends sent ahead.
   Inflight inflight;
   // The driver is streaming a snapshot to the peer. Ended by SnapshotSent, in whatever state the peer is by then.
@@ -82,6 +84,8 @@ struct Progress {
   void become_replicate();
   void become_snapshot();
 
+  // Heartbeats overtake a probe on a slow link. If each answer brought its entries again, they would fill the link.
+  bool repeats_probe() const { return state == ProgressState::kProbe && probed == next; }
   // An append up to `last` was sent.
   void on_sent(Index last, size_t bytes);
   // The peer has the log up to `index`. Returns true if that is new.

@@ -106,7 +106,7 @@ bool Core::send_append(NodeId to, Progress& peer) {
   Append append{.prev = {.index = prev, .term = *prev_term}, .commit = commit_, .round = round_, .since = peer.since};
   size_t bytes = 0;
   Index last = prev;
-  if (peer.next <= log_.last().index) {
+  if (peer.next <= log_.last().index && !peer.repeats_probe()) {
     Result<std::vector<Entry>> entries = log_.read(peer.next, log_.last().index, options_.append_bytes_max);
     if (!entries.ok()) return fail(std::move(entries).status()), false;
     for (const Entry& entry : *entries) bytes += Log::charge(entry);

@@ -303,6 +303,30 @@ TEST(Raft, R32_probe_recovers_by_heartbeat) {
   EXPECT_EQ(cluster.core(1).peers(cluster.now).at(1).state, ProgressState::kReplicate);
 }
 
+TEST(Raft, a_probe_that_heartbeats_overtake_carries_its_entries_once) {
+  Cluster cluster;
+  cluster.bootstrap(3);
+  cluster.elect(1);
+  cluster.step(1, PeerUnreachable{NodeId(3)});
+  cluster.propose(1, "a");
+  size_t entries = 0;
+  const auto is_probe = [&](const Message& message) {
+    const Append* const append = message.to == NodeId(3) ? std::get_if<Append>(&message.body) : nullptr;
+    entries += append != nullptr ? append->entries.size() : 0;
+    return append != nullptr;
+  };
+  for (int beat = 0; beat < 5; ++beat) {
+    cluster.now = cluster.now + Micros(50'000);
+    cluster.tick(1);
+    size_t probes = 0;
+    while (cluster.deliver_one()) probes += cluster.drop(is_probe);
+    EXPECT_EQ(probes, 1u);
+  }
+  EXPECT_EQ(entries, 1u);
+  cluster.run(Micros(60'000));
+  EXPECT_EQ(cluster.core(3).commit_index(), Index(2));
+}
+
 TEST(Raft, R33_leader_parallel_disk) {
   Cluster cluster;
   cluster.bootstrap(3);
