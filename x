@@ -23,12 +23,13 @@ Usage: ./x COMMAND [ARGUMENTS]
   upgrade COMMIT [--rounds N] [--bin DIR]  build an earlier commit and upgrade its cluster to this tree; upgrade --help
   redis-suites CHECKOUT [SUITE...]  run the test suites of a checkout of Redis 7.0.15 against FluxKV and redis-server
   sim [OPTIONS]               run whole clusters in simulation: --seeds N --from S, --seed S --trace; sim --help
-  sim --planted [NAME...]     apply known bugs to a copy of the tree, and count the seeds until each is found
+  sim --planted [NAME...]     switch on known bugs, one at a time, and count the seeds until each is found
   mutate --seed S             change random lines of the product, and say which test notices each; mutate --help
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
                               indexes, replicas, console, peers, shapes, types, eviction, quotas, import, steady, nodes,
-                              etcd, headlines
+                              etcd, headlines, cloud
+  compare [--minutes N]       draw commands and background work, and print those that cost most beside Valkey; compare --help
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
   fmt [--check]               format the sources, or list those that are not formatted
@@ -133,16 +134,23 @@ case "$command" in
     build release fluxsim
     [ $# -gt 0 ] || set -- --seeds 500
     exec build/release/bin/fluxsim "$@" ;;
+  compare)
+    scripts/install-packages @build @test
+    [ -n "${FLUX_BIN:-}" ] || build release fluxkv fluxctl slow_disk
+    PYTHONPATH=bench exec /usr/bin/python3 -m compare "$@" ;;
   mutate) PYTHONPATH=tests exec /usr/bin/python3 -m mutate "$@" ;;
   bench)
     scripts/install-packages @build @test @bench
-    build release fluxkv fluxctl grpc_load etcd_load http_echo slow_sync rocks_scan read_history
+    build release fluxkv fluxctl grpc_load etcd_load http_echo relay slow_disk rocks_scan read_history
     case "${1:-}" in
+      programs) exec ./x compare --only 'in (MULTI|a script)' --minutes 5 ;;
+      shapes) exec ./x compare --only 'on a string of|^PUBLISH' --minutes 5 ;;
+      cloud) shift; PYTHONPATH=bench exec /usr/bin/python3 -m cloud "$@" ;;
       types) shift; exec /usr/bin/python3 bench/data_types.py "$@" ;;
       nodes) shift; exec /usr/bin/python3 bench/many_nodes.py "$@" ;;
       etcd) shift; exec /usr/bin/python3 bench/etcd_door.py "$@" ;;
       import) shift; exec /usr/bin/python3 bench/imports.py "$@" ;;
-      headlines|bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|programs|transactions|indexes|backup|replicas|console|peers|shapes|eviction|quotas|steady) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
+      headlines|bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|transactions|indexes|backup|replicas|console|peers|eviction|quotas|steady) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;
     esac ;;
   fuzz)

@@ -15,9 +15,12 @@ target_link_libraries(rocks_scan PRIVATE FluxKV::rocksdb fmt::fmt)
 add_executable(read_history EXCLUDE_FROM_ALL read_history.cc)
 target_link_libraries(read_history PRIVATE flux_client_blocking)
 
-add_library(slow_sync MODULE EXCLUDE_FROM_ALL slow_sync.cc)
-set_target_properties(slow_sync PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
-target_link_libraries(slow_sync PRIVATE ${CMAKE_DL_LIBS})
+add_library(slow_disk MODULE EXCLUDE_FROM_ALL slow_disk.cc)
+set_target_properties(slow_disk PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
+target_link_libraries(slow_disk PRIVATE ${CMAKE_DL_LIBS})
+target_compile_options(slow_disk PRIVATE ${FLUX_SHAREABLE} -U_FORTIFY_SOURCE)  # which defines pread() inline
+
+add_executable(relay EXCLUDE_FROM_ALL relay.cc)
 
 add_executable(sinks EXCLUDE_FROM_ALL sinks.cc)
 target_link_libraries(sinks PRIVATE flux_cdc flux_env_posix fmt::fmt PkgConfig::MARIADB PkgConfig::RABBITMQ)

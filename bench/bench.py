@@ -7,7 +7,8 @@ import statistics
 import sys
 import time
 
-from systems import BIN, ROOT, Calls, Etcd, Flux, FluxGrpc, Redis, Watch, machine_seconds, value_of
+from slow_disk import SlowDisk
+from systems import ROOT, Calls, Etcd, Flux, FluxGrpc, Redis, Watch, machine_seconds, value_of
 
 STEAL_MAX = 0.02  # share of the machine's time; a measurement with more steal is repeated
 OTHERS_MAX = 0.1  # with --alone, the same for the CPU time of other programs
@@ -170,7 +171,8 @@ def run(options):
     """Runs all rounds. `options.wants(load, system)` tells what to measure. Returns the measurements of each load and
     system, a list with one for each round."""
     if options.slow_disk:
-        os.environ.update(LD_PRELOAD=str(BIN / "slow_sync.so"), SLOW_SYNC_US=str(SLOW_SYNC_US))
+        disk = SlowDisk(SLOW_SYNC_US, skips_syncs=False)
+        os.environ.update(disk.environment)
     results = {}
     for number in range(options.rounds):
         run_round(options, results)

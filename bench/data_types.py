@@ -1,7 +1,7 @@
 """Measures lists, sets, sorted sets and streams against Valkey and Kvrocks, which sync each write. Needs micromamba.
 
 Prints throughput as `./x bench peers` does, the memory of an element, how the cost of a command grows,
-BullMQ's jobs a second, and the cost of a job for blocked workers.
+and the cost of a job for blocked workers.
 """
 import argparse
 import collections
@@ -10,7 +10,6 @@ import contextlib
 import importlib
 import pathlib
 import statistics
-import subprocess
 import threading
 import time
 from typing import Any
@@ -151,19 +150,6 @@ def report_writes(options: argparse.Namespace) -> None:
             print(f"{cache:48}{result['ops']:7.0f}{written / calls:10.0f}{result['cpu_us']:10.1f}", flush=True)
 
 
-def report_jobs(options: argparse.Namespace) -> None:
-    root = pathlib.Path(__file__).resolve().parent.parent
-    subprocess.run([root / "scripts/install-node-packages", "tests/applications"], cwd=root, check=True)
-    rates = collections.defaultdict(list)
-    with peers.CONTENDERS["fluxkv-3"].make() as ours, peers.CONTENDERS["valkey"].make() as theirs:
-        for system in (ours, theirs) * options.rounds:
-            command = ["node", str(root / "bench/bullmq_jobs.js"), str(system.port)]
-            rates[system is ours].append(float(subprocess.check_output(command, timeout=120)))
-    own, other = statistics.median(rates[True]), statistics.median(rates[False])
-    print(f"\n{'BullMQ: jobs a second':48}{'ratio':>7}{'3 nodes':>10}{'Valkey':>10}")
-    print(f"{'50 producers, 50 workers':48}{own / other:7.2f}{own:10.0f}{other:10.0f}", flush=True)
-
-
 def cost_of_job(system: Any, producers: int) -> float:
     """Returns the CPU milliseconds of all servers. Each producer waits until a job is done before it pushes another."""
     queues, workers, jobs = [f"queue{number}" for number in range(100)], 50, 2_000
@@ -224,7 +210,7 @@ def main() -> None:
     if "writes" in options.systems:
         report_writes(options)
     if "jobs" in options.systems:
-        report_jobs(options)
+        print("\n'./x bench cloud bullmq' measures the jobs of BullMQ.")
     if "waiters" in options.systems:
         report_waiters(options)
 

@@ -20,7 +20,8 @@ RATES = {
                             "GET and SET 9:1": "GET and SET mixed 9:1, three nodes",
                             "SADD of known members": "SADD of known members, three nodes"}),
     "fluxkv-rocksdb": ("Kvrocks", {"SET": "Durable SET on RocksDB, one node"}),
-    "fluxkv-rocksdb-small": ("Kvrocks", {"GET": "GET on RocksDB with data of 3.5 times the cache"}),
+    "fluxkv-rocksdb-small": (
+        "Kvrocks", {"GET": "GET on RocksDB with data of 3.5 times its cache, in files that the kernel has cached"}),
 }
 
 

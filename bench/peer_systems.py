@@ -1,8 +1,10 @@
 """Valkey, Redis and Kvrocks from conda-forge, set up to sync each write as FluxKV does."""
 import importlib
+import os
 import pathlib
 import subprocess
 import sys
+from collections.abc import Sequence
 
 # These modules have no type annotations.
 redis = importlib.import_module("redis")
@@ -30,6 +32,7 @@ class Peer(systems.RespSystem):  # type: ignore[name-defined,misc]
 
     def __init__(self, name: str, *servers: list[str]) -> None:
         self.name, self.servers = name, servers
+        self.environment: dict[str, str] = {}
 
     def start(self) -> None:
         self.ports = self.resp_ports = systems.free_ports(len(self.servers))
@@ -39,16 +42,17 @@ class Peer(systems.RespSystem):  # type: ignore[name-defined,misc]
             folder.mkdir()
             command = [str(program(self.name)), "--port", str(port), "--bind", "127.0.0.1", "--dir", str(folder),
                        *[flag.format(first_port=self.port) for flag in flags]]
-            self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=folder))
+            self.processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=folder,
+                                                   env=os.environ | self.environment))
             systems.wait_for(self.name, lambda: answers(port))
         for port in self.ports[1:]:
             replica = redis.Redis(port=port)
             systems.wait_for("a replica", lambda: replica.info("replication")["master_link_status"] == "up")
 
 
-def in_memory(name: str, replicas: int = 0) -> Peer:
+def in_memory(name: str, replicas: int = 0, flags: Sequence[str] = ()) -> Peer:
     """Nobody waits for the replicas, so the peer promises less than three nodes of FluxKV."""
-    flags = ["--save", "", "--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"]
+    flags = ["--save", "", "--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0", *flags]
     return Peer(name, flags, *[[*flags, "--replicaof", "127.0.0.1", "{first_port}"]] * replicas)
 
 

@@ -1,20 +1,19 @@
 """Measures standbys, readers and long links against the goals in bench/results.md.
 
-Every link between two nodes passes a relay (relay.py) that adds the round trip. Clients are next to their node. Each
+Every link between two nodes passes a relay that adds the round trip. Clients are next to their node. Each
 figure is the median of --rounds rounds, in which the work and its peer follow each other.
 """
 import argparse
 import contextlib
 import importlib
 import json
-import pathlib
 import statistics
-import subprocess
-import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
+
+from sites import DistantNodes, relayed
 
 # These modules have no type annotations.
 redis = importlib.import_module("redis")
@@ -36,51 +35,7 @@ def quantile(values: Sequence[float], share: float) -> float:
     return sorted(values)[min(int(len(values) * share), len(values) - 1)]
 
 
-@contextlib.contextmanager
-def relayed(rtt: float, port: int) -> Iterator[int]:
-    """Yields the port at which `port` is `rtt` seconds away."""
-    if rtt == 0:
-        yield port
-        return
-    (front,) = clusters.free_ports(1)
-    command = [sys.executable, str(pathlib.Path(__file__).with_name("relay.py")), str(rtt * 1000), f"{front}:{port}"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as relay:
-        try:
-            assert relay.stdout is not None and relay.stdout.readline()
-            yield front
-        finally:
-            relay.kill()
-
-
-class Sites(contextlib.ExitStack):
-    """A cluster whose nodes are all `rtt` seconds apart."""
-
-    def __init__(self, rtt: float, voters: int = 1, flags: Sequence[str] = ()) -> None:
-        super().__init__()
-        self.rtt = rtt
-        self.cluster = clusters.Cluster(voters, flags=flags)
-        self.first = self.cluster.nodes[0]
-        self.ctl: Callable[..., str] = self.cluster.ctl
-
-    def __enter__(self) -> "Sites":
-        members = ",".join(f"{node.name}={self.place(node)}" for node in self.cluster.nodes)
-        self.cluster.founders = ["--initial-cluster", members]
-        self.enter_context(self.cluster)
-        return self
-
-    def place(self, node: Any) -> str:
-        address = f"127.0.0.1:{self.enter_context(relayed(self.rtt, node.peer))}"
-        node.extra = ["--advertise-peer", address]
-        return address
-
-    def join(self, role: str, *flags: str) -> Any:
-        node = clusters.Node(self.cluster, f"n{len(self.cluster.nodes) + 1}")
-        self.ctl("node", "add", f"{node.name}={self.place(node)}", "--role", role)
-        node.founds = False
-        node.extra += ["--join", f"127.0.0.1:{self.first.peer}", *flags]
-        self.cluster.nodes.append(node.start())
-        return node
-
+class Sites(DistantNodes):
     def wait_copied(self, node: Any) -> None:
         def applied(of: Any) -> dict[int, int]:
             return {group["id"]: group["applied_index"] for group in (of.status() or {}).get("groups", [])}

@@ -35,6 +35,7 @@ struct BenchOptions {
   double warmup_seconds = 1;
   uint64_t requests = 0;
   double rate = 0;
+  std::string arrivals = "even";
   double read_ratio = 0.5;
   uint64_t key_space = 100'000;
   uint64_t key_size = 16;
@@ -271,8 +272,7 @@ class BenchThread {
   void send_due() {
     const MonoTime now = loop_.precise_now();
     while (wants_more()) {
-      const MonoTime due =
-          schedule_start_ + Micros(static_cast<int64_t>(static_cast<double>(scheduled_) * interval_us_));
+      const MonoTime due = schedule_start_ + Micros(static_cast<int64_t>(next_due_us_));
       if (due > now) return;
       Client* least = nullptr;
       for (size_t i = 0; i < clients_.size(); ++i) {
@@ -283,6 +283,7 @@ class BenchThread {
       }
       if (least == nullptr) return;  // all are busy: the request waits, but its latency counts from `due`
       ++scheduled_;
+      next_due_us_ += interval_us_ * (options_.arrivals == "random" ? -std::log1p(-rng_.unit()) : 1);
       least->send(due);
     }
     check_end();
@@ -310,6 +311,7 @@ class BenchThread {
   uint64_t answered_ = 0;
   uint64_t scheduled_ = 0;
   double interval_us_ = 0;
+  double next_due_us_ = 0;  // since schedule_start_
   MonoTime schedule_start_;
   MonoTime measured_from_;
   MonoTime last_answer_;
@@ -479,6 +481,9 @@ void add_bench_command(CLI::App& app, const Common& common, Run& run) {
       ->capture_default_str();
   bench->add_option("--rate", options->rate, "Open loop: requests per second over all connections; 0: a closed loop")
       ->check(CLI::Range(0.0, 1e8))
+      ->capture_default_str();
+  bench->add_option("--arrivals", options->arrivals, "How the requests of an open loop are spaced")
+      ->check(CLI::IsMember({"even", "random"}))
       ->capture_default_str();
   bench->add_option("--read-ratio", options->read_ratio, "Share of GETs; the rest are SETs")
       ->check(CLI::Range(0.0, 1.0))
