@@ -32,7 +32,8 @@ endif()
 
 if(FLUX_TESTS)
   # What the scenarios share. It is optimized, because `cost` counts its instructions, too.
-  add_library(flux_scenario STATIC pipelines.cc scenario.cc scenario_recovery.cc scenario_shards.cc)
+  add_library(flux_scenario STATIC pipelines.cc scenario.cc scenario_recovery.cc scenario_shards.cc
+    scenario_standbys.cc)
   target_link_libraries(flux_scenario PUBLIC flux_sim GTest::gmock)
   flux_build_as(flux_scenario cold)
   target_compile_options(flux_scenario PRIVATE ${FLUX_NO_COVERAGE})
@@ -45,7 +46,6 @@ if(FLUX_TESTS)
     DEPS trial env_posix tls_testing
     LABEL sim
     TIMEOUT 1500)
-  target_compile_definitions(sim_test PRIVATE FLUX_SIM_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")
   if(NOT FLUX_SANITIZE)
     # A layer is sealed by the sizes of its allocations, and those of glibc differ from one run to the next.
     target_link_libraries(sim_test PRIVATE PkgConfig::JEMALLOC)
@@ -59,8 +59,7 @@ if(FLUX_TESTS)
     DEPS scenario
     LABEL sim)
   flux_test(scenario_standby
-    SOURCES ledger.cc scenario_failover_test.cc scenario_regions_test.cc
-      scenario_standbys.cc scenario_standbys_test.cc
+    SOURCES ledger.cc scenario_failover_test.cc scenario_regions_test.cc scenario_standbys_test.cc
     DEPS scenario
     LABEL sim)
   flux_test(scenario_transactions

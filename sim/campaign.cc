@@ -107,7 +107,10 @@ class Campaign {
     const std::chrono::duration<double> took = std::chrono::steady_clock::now() - began;
     report(took.count());
     const bool missed = options_.every_probe && std::count(hit_.begin(), hit_.end(), 0u) > 0;
-    return ran_ > 0 && failed_ == 0 && !missed ? 0 : 1;
+    // One such seed says nothing about a short campaign.
+    const bool is_blind = undecided_ > std::max<uint64_t>(ran_ / 100, 1);
+    if (is_blind) fmt::print("FAILED: more than 1 % of the searches for a linearizable order were undecided\n");
+    return ran_ > 0 && failed_ == 0 && !missed && !is_blind ? 0 : 1;
   }
 
  private:

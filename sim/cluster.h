@@ -10,6 +10,7 @@
 
 #include "doors.h"
 #include "env/testing/fake_fs.h"
+#include "flushes.h"
 #include "invariants.h"
 #include "node/control/cluster_state.h"
 #include "node/join.h"
@@ -152,6 +153,7 @@ class Cluster {
   // An operator has accepted such a loss.
   void accept_loss() { may_have_lost_ = true; }
   bool may_have_lost() const { return may_have_lost_; }
+  Flushes& flushes() { return flushes_; }
   // The replicas of all nodes, for people to read.
   std::string describe();
 
@@ -196,6 +198,7 @@ class Cluster {
   bool keep_images_ = false;
   bool keep_sectors_ = false;
   bool may_have_lost_ = false;
+  Flushes flushes_;
   std::string problem_;
 };
 

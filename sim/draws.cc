@@ -122,7 +122,7 @@ Draws draw(uint64_t seed, const std::set<Feature>& without) {
   draws.features.set(kSlowCommands,
                      rng.chance(draws.features.has(kSmallPages) ? 0.7 : 0.2) && !without.contains(kSlowCommands));
   if (draws.features.has(kSlowCommands)) slow_down_commands(rng.fork(), draws.knobs);
-  draws.features.set(kQuotas, rng.chance(0.15) && !draws.features.has(kFlushes) && !without.contains(kQuotas));
+  draws.features.set(kQuotas, rng.chance(0.15) && !without.contains(kQuotas));
   draws.knobs.has_settings = draws.features.has(kQuotas);
   draws.features.set(kEtcd, rng.chance(0.2) && !without.contains(kEtcd));
   draws.knobs.has_etcd = draws.features.has(kEtcd);

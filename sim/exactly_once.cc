@@ -29,8 +29,10 @@ std::string text_of(const api::WriteReply& reply) {
 
 }  // namespace
 
-void ExactlyOnce::called(const api::SessionRef& ref, std::vector<Write> writes) {
-  requests_[{ref.client, ref.sequence}].writes = std::move(writes);
+void ExactlyOnce::called(const api::SessionRef& ref, std::vector<Write> writes, MonoTime now) {
+  Request& request = requests_[{ref.client, ref.sequence}];
+  request.writes = std::move(writes);
+  request.sent = now;
   newest_[ref.client] = std::max(newest_[ref.client], ref.sequence);
 }
 
@@ -69,7 +71,7 @@ void ExactlyOnce::check_list(const std::string& key, std::string_view value) con
     return report_(fmt::format("{} took effect twice: {} holds '{}' again", name_of(found->second), key, token));
   }
   for (const auto& [token, name] : known) {
-    if (!requests_.at(name).answer || seen.contains(token)) continue;
+    if (!must_show(requests_.at(name)) || seen.contains(token)) continue;
     return report_(fmt::format("{} was acknowledged, but {} lacks '{}'", name_of(name), key, token));
   }
 }
@@ -80,7 +82,7 @@ void ExactlyOnce::check_counter(const std::string& key, std::string_view value) 
   for (const auto& [name, request] : requests_) {
     for (const Write& write : request.writes) {
       if (write.kind != history::Kind::kAdd || write.key != key) continue;
-      (request.answer ? sure : perhaps) += number_in(write.argument);
+      (must_show(request) ? sure : perhaps) += number_in(write.argument);
     }
   }
   const int64_t sum = number_in(value);

@@ -12,6 +12,7 @@
 
 #include "api/kv_service.h"
 #include "history/operation.h"
+#include "world.h"
 
 namespace flux::sim {
 
@@ -27,11 +28,15 @@ struct Write {
 class ExactlyOnce {
  public:
   using Report = std::function<void(std::string)>;
+  // Whether a flush may have erased what was sent at a time.
+  using MayBeErased = std::function<bool(MonoTime sent)>;
   // `window`: the number of replies that a session keeps.
-  ExactlyOnce(size_t window, Report report) : window_(window), report_(std::move(report)) {}
+  ExactlyOnce(
+      size_t window, Report report, MayBeErased may_be_erased = [](MonoTime) { return false; })
+      : window_(window), report_(std::move(report)), may_be_erased_(std::move(may_be_erased)) {}
 
   // The request is sent for the first time. REQUIRES: the client has no other open request.
-  void called(const api::SessionRef& ref, std::vector<Write> writes);
+  void called(const api::SessionRef& ref, std::vector<Write> writes, MonoTime now = {});
   // One of the attempts was answered.
   void answered(const api::SessionRef& ref, const api::WriteReply& reply);
 
@@ -45,11 +50,15 @@ class ExactlyOnce {
   using Name = std::pair<uint64_t, uint64_t>;  // client, sequence
   struct Request {
     std::vector<Write> writes;
+    MonoTime sent;
     std::optional<std::string> answer;  // the first one, as text
   };
 
+  bool must_show(const Request& request) const { return request.answer && !may_be_erased_(request.sent); }
+
   const size_t window_;
   const Report report_;
+  const MayBeErased may_be_erased_;
   std::map<Name, Request> requests_;
   std::map<uint64_t, uint64_t> newest_;  // the highest sequence of each client
 };

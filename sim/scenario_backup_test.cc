@@ -2,6 +2,7 @@
 #include "backup/prune.h"
 #include "backup/verify.h"
 #include "backup_scenario.h"
+#include "base/testing/expect_probe.h"
 
 namespace flux::sim {
 namespace {
@@ -659,6 +660,46 @@ TEST_F(ScenarioBackup, nothing_is_pruned_while_the_end_of_the_chain_is_damaged) 
   for (const std::string value : {"1", "2", "3"}) put("k", value), create();
   store->objects[backup::link_name(inventory().newest)].pop_back();
   EXPECT_EQ(backup::plan_prune(*repository, now() + 1'000, Micros(0)).status().code(), ErrorCode::kCorruption);
+}
+
+TEST_F(ScenarioBackup, a_finish_that_is_repeated_late_draws_no_later_write_into_a_restore) {
+  const testing::ExpectProbe reached("a moment needs a later Finish");
+  start();
+  Nodes& nodes = site->nodes;
+  nodes.make_leader(1, kOne);
+  nodes.make_leader(2, kTwo);
+  const std::string one = key_of(kOne), two = key_of(kTwo);
+  const auto write_both = [&](std::string_view value) {
+    ASSERT_TRUE(
+        nodes.write(1, {api::Put{.key = one, .value = value}, api::Put{.key = two, .value = value}}).status.ok());
+    nodes.pass(Millis(5'000));
+  };
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  const backup::LinkNumber cut = inventory().progress.span.last.link;
+  std::string finish;
+  nodes.network().set_tap([&](Passing& passing) {
+    if (!is(passing, node::PeerMessage::kWrite)) return Fate::kPass;
+    Decoder decoder(passing.body);
+    decoder.id<GroupId>(), decoder.id<Term>();
+    const std::string_view request = decoder.raw(decoder.remaining());
+    if (api::is_txn_step(request) && std::holds_alternative<kv::Finish>(kv::step_of(request).value()))
+      finish = kv::encode_step(kv::step_of(request).value()).value();
+    return Fate::kPass;
+  });
+  write_both("wanted");
+  nodes.network().set_tap(nullptr);
+  ASSERT_FALSE(finish.empty());
+  const WallMillis time = site->connection.wall_now();
+  nodes.pass(Millis(1'000));
+  write_both("later");
+  nodes.in_turn(2, [&] {
+    nodes.replica(2, kTwo).writes().submit(
+        {.request = finish, .waiter = {.done = [](const api::WriteReply&) {}, .deadline = MonoTime::infinite()}}, true);
+  });
+  nodes.pass(Millis(1'000));
+  ASSERT_TRUE(run(*make_agent(kFollowing), Millis(500)).ok());
+  auto values = values_at({.cut = cut, .moment = backup::find_moment(*repository, inventory(), cut, time).value()});
+  EXPECT_EQ(values[one] + " " + values[two], "wanted wanted");
 }
 
 }  // namespace

@@ -1,6 +1,7 @@
 // Goal: a node whose own disk is full or slow does not hold up others, and groups do not fill each other's disks.
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "base/testing/seeds.h"
 #include "scenario_shards.h"
 
@@ -451,6 +452,51 @@ TEST(Scenario, everysec_syncs_once_a_second_and_loses_no_more) {
   nodes.wait_leader();
   EXPECT_EQ(nodes.get(0, "k").value, "99");
   EXPECT_EQ(nodes.get(0, "older").value, "1");
+}
+
+TEST(Scenario, a_snapshot_is_refused_while_its_tables_would_not_fit) {
+  const testing::ExpectProbe reached("the tables of a snapshot would not fit");
+  Nodes nodes(77, 3, [](size_t, node::NodeOptions& options) {
+    options.engine = node::EngineKind::kRocksDb;
+    options.snapshot_log_bytes = 20'000;
+  });
+  const size_t leader = nodes.wait_leader();
+  const size_t late = (leader + 1) % 3;
+  nodes.crash(late);
+  nodes.pass(Millis(3'000));
+  for (int i = 0; i < 100; ++i, nodes.pass(Millis(10))) {
+    ASSERT_TRUE(nodes.put(leader, "k" + std::to_string(i), std::string(50'000, 'v')).ok());
+  }
+  uint64_t offered = 0;
+  nodes.network().set_tap([&](Passing& passing) {
+    if (offered == 0 && is(passing, node::PeerMessage::kSnapshotOpen)) {
+      offered = read_fields<node::SnapshotOpen>(passing.body, "")->bytes;
+      nodes.fs(late).set_free_bytes(offered * 3 / 2);
+    }
+    return Fate::kPass;
+  });
+  ASSERT_TRUE(nodes.start(late).ok());
+  nodes.pass(Millis(3'000));
+  ASSERT_EQ(nodes.fatal(late).to_string(), "ok");
+  ASSERT_EQ(nodes.status(late).halted, "");
+  EXPECT_GT(nodes.fs(late).free_bytes("/data").value(), offered) << "the snapshot has filled the disk";
+  nodes.network().set_tap(nullptr);
+  nodes.fs(late).set_free_bytes(std::nullopt);
+  nodes.settle();
+  EXPECT_EQ(nodes.replica(late).engine().count(), 100U);
+}
+
+TEST(Scenario, a_node_starts_although_an_incomplete_snapshot_has_filled_its_disk) {
+  const testing::ExpectProbe reached("a crash left a snapshot half done");
+  Nodes nodes(78, 1, small_log);
+  ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+  nodes.crash(0);
+  env::testing::FakeFs& fs = nodes.fs(0);
+  ASSERT_TRUE(env::write_file_atomically(fs, Nodes::snapshot_dir(), "large.incoming", std::string(1_MiB, 's')).ok());
+  fs.set_capacity(1_GiB);
+  fs.set_capacity(1_GiB - fs.free_bytes("/data").value() - 512_KiB);  // the start frees a little by itself
+  ASSERT_EQ(nodes.start(0).to_string(), "ok");
+  EXPECT_EQ(nodes.get(0, "k").value, "v");
 }
 
 }  // namespace

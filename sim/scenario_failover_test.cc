@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 
 #include "api/errors.h"
+#include "base/testing/expect_probe.h"
 #include "ledger.h"
 #include "scenario_standbys.h"
 #include "server/read_level.h"
@@ -425,6 +426,7 @@ TEST(Failover, a_position_in_the_tail_of_a_deposed_leader_is_lost) {
 
 // The write would be committed before the node knows the new timeline, and its position would pass for lost.
 TEST(Failover, a_write_that_waits_for_a_leader_is_refused) {
+  const testing::ExpectProbe reached("a waiting write meets a recovery");
   Sites sites(1, {.voters = 3});
   put_at(sites, 0, "k", "kept");
   sites.wait_in_step();
@@ -435,6 +437,21 @@ TEST(Failover, a_write_that_waits_for_a_leader_is_refused) {
   sites.until([&] { return waiting->has_value(); });
   EXPECT_THAT((*waiting)->status.message(), HasSubstr("a recovery has begun"));
   EXPECT_EQ(sites.get(3, "k").value, "kept");
+}
+
+TEST(Failover, a_read_that_waits_for_a_leader_is_not_answered_from_the_shorter_log) {
+  const testing::ExpectProbe reached("a waiting read meets a recovery");
+  Sites sites(1, {.voters = 3});
+  put_at(sites, 0, "k", "kept");
+  sites.wait_in_step();
+  sites.split();
+  put_at(sites, 0, "k", "lost");
+  sites.lose_first_site();
+  sites.pass(Millis(20'000));
+  const auto waiting = sites.begin_get(3, "k");
+  ASSERT_EQ(outcome(sites.fail_over({3}, Loss::kAccepted)), "serves");
+  ASSERT_TRUE(sites.until([&] { return waiting->has_value(); }));
+  EXPECT_THAT((*waiting)->status.message(), HasSubstr("a recovery has begun"));
 }
 
 }  // namespace

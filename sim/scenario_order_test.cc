@@ -1,6 +1,7 @@
 // Goal: the writes of a connection take effect in order, and a transaction notices every change of its watched keys.
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "lua/interpreter.h"
 #include "scenario_shards.h"
 #include "server/resp/scripts/script_engine.h"
@@ -180,6 +181,33 @@ TEST_F(WatchedAbsence, ends_however_the_key_has_gone) {
   for (const ShardId shard : shards_of(nodes_, 0, kOne)) begin_move(nodes_, shard, kTwo);
   wait_quiet(nodes_);
   EXPECT_FALSE(exec()) << "another group";
+}
+
+TEST(ScenarioOrder, holds_when_the_cluster_changes_while_a_lost_leader_gives_a_pipeline_back) {
+  const testing::ExpectProbe reached("a write that has come back waits for later ones");
+  Nodes nodes(310, 4, with(1, 3, 2));
+  balance(nodes, "off");
+  std::vector<size_t> voters = {0, 1, 2, 3};
+  std::ranges::stable_partition(voters, [&](size_t i) { return nodes.has_replica(i); });
+  const size_t old = voters[0], next = voters[1], outside = voters[3];
+  nodes.make_leader(next, kControlGroup);
+  nodes.make_leader(old);
+  Pipeline pipeline(nodes, outside);
+  pipeline.send();
+  pipeline.check();
+  // The node learns of the next leader only when both writes have come back.
+  nodes.network().set_tap(
+      [](Passing& passing) { return is(passing, node::PeerMessage::kOutcomes) ? Fate::kDrop : Fate::kPass; });
+  nodes.world().slow_link(nodes.host_id(outside), nodes.host_id(old), Millis(200));
+  pipeline.send();
+  nodes.pass(Millis(150));
+  pipeline.send();
+  nodes.make_leader(next);
+  nodes.pass(Millis(70));
+  ASSERT_TRUE(nodes.change(next, api::CreateKeyspace{.name = "other"}).status.ok());
+  nodes.pass(Millis(200));
+  nodes.network().set_tap(nullptr);
+  pipeline.check();
 }
 
 }  // namespace

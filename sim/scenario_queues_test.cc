@@ -1,6 +1,7 @@
 // Goal: blocked clients are served in their order, and an element that one of them does not take goes to the next.
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "scenario_shards.h"
 #include "server/blocking_call.h"
 #include "types/testing/words.h"
@@ -16,12 +17,13 @@ using types::testing::parse_line;
 // A client that is blocked at a node. Destroy it before its node.
 class Blocked {
  public:
-  Blocked(Nodes& nodes, size_t through, const Line& line, uint64_t ticket) {
+  Blocked(Nodes& nodes, size_t through, const Line& line, uint64_t ticket, api::KvService* kv = nullptr) {
     nodes.in_turn(through, [&] {
       const std::vector<std::string_view> words(line.begin(), line.end());
       call = std::make_shared<BlockingCall>(nodes.loop(through), types::testing::row_of(line), words,
                                             types::Ticket{WallMillis(1), ticket});
-      call->start(nodes.node(through).kv(0), {.done = [this](const BlockingCall::Outcome& ended) { outcome = ended; }});
+      call->start(kv != nullptr ? *kv : nodes.node(through).kv(0),
+                  {.done = [this](const BlockingCall::Outcome& ended) { outcome = ended; }});
     });
   }
   ~Blocked() { call->abandon(); }
@@ -165,6 +167,38 @@ TEST(ScenarioQueues, an_element_goes_back_if_its_client_leaves_during_the_pop) {
   nodes.pass(Millis(100));
   EXPECT_TRUE(waiter.outcome.value().is_client_gone);
   EXPECT_EQ(ask_queue(nodes, leader, {"lrange", "q", "0", "-1"}), (Line{"a", "b", "c"}));
+}
+
+// A node that serves reads, and refuses writes as it does during an outage.
+struct RefusingNode final : api::KvService {
+  RefusingNode(Nodes& nodes, size_t i) : loop(nodes.loop(i)), kv(nodes.node(i).kv(0)) {}
+  void read(const api::ReadRequest& request, api::ReadDone done) override { kv.read(request, std::move(done)); }
+  void write(const api::WriteRequest& request, api::WriteDone done) override {
+    if (!refuses) return kv.write(request, std::move(done));
+    ++refusals;
+    loop.post([done = std::move(done)]() mutable { done({.status = {ErrorCode::kUnavailable, "no quorum"}}); });
+  }
+
+  env::Loop& loop;
+  api::KvService& kv;
+  bool refuses = false;
+  size_t refusals = 0;
+};
+
+TEST(ScenarioQueues, a_waiter_whose_pop_is_refused_pauses_before_it_tries_again) {
+  const testing::ExpectProbe reached("a waiter's pop is refused");
+  Nodes nodes(410, 3);
+  const size_t leader = nodes.wait_leader();
+  RefusingNode refusing(nodes, leader);
+  Blocked waiter(nodes, leader, {"blpop", "q", "0"}, 1, &refusing);
+  nodes.pass(Millis(100));
+  refusing.refuses = true;
+  ask_queue(nodes, leader, {"rpush", "q", "a"});
+  nodes.pass(Millis(1'000));
+  EXPECT_LE(refusing.refusals, 20U);
+  refusing.refuses = false;
+  ASSERT_TRUE(nodes.until([&] { return waiter.outcome.has_value(); }, Millis(1'000)));
+  EXPECT_EQ(leaves_of(waiter.outcome->answer), (Line{"q", "a"}));
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include "backup/agent.h"
 #include "backup/restore.h"
 #include "backup/testing/memory_store.h"
+#include "base/testing/expect_probe.h"
 #include "raft/message_codec.h"
 #include "scenario_recovery.h"
 #include "scenario_shards.h"
@@ -85,6 +86,7 @@ TEST(Recovery, B22_recover_is_killed_at_every_step) {
 }
 
 TEST(Recovery, a_write_of_several_groups_that_waits_at_its_start_stays_whole) {
+  const testing::ExpectProbe reached("a waiting write of several groups meets a recovery");
   Nodes nodes(1, 3, with(2, 3, 4));
   write_keys(nodes);
   lose(nodes, {0, 1});

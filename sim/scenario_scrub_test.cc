@@ -2,11 +2,41 @@
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "base/testing/seeds.h"
-#include "scenario.h"
+#include "scenario_standbys.h"
 
 namespace flux::sim {
 namespace {
+
+void save(Nodes& nodes, size_t i, GroupId group = kDataGroup) {
+  bool saved = false;
+  nodes.in_turn(i, [&] {
+    node::Worker& worker = static_cast<node::NodeImpl&>(nodes.node(i)).workers().at(0);
+    worker.snapshots().take(nodes.replica(i, group), [&](const auto& file) { saved = file.ok(); });
+  });
+  nodes.until([&] { return saved; });
+}
+
+// Changes the state behind the log's back, as a bug would. The snapshot makes the change survive a restart.
+void spoil(Nodes& nodes, size_t i, GroupId group = kDataGroup) {
+  engine::Batch batch;
+  batch.put(engine::Family::kMeta, "spoiled", fmt::format("{}", i));
+  EXPECT_TRUE(nodes.replica(i, group).engine().write(std::move(batch)).ok());
+  save(nodes, i, group);
+}
+
+api::ScrubRecord record_at(Nodes& nodes, size_t i, GroupId group = kDataGroup) {
+  const auto& scrubs = nodes.cluster_state(i)->upkeep->scrubs;
+  return scrubs.contains(group) ? scrubs.at(group) : api::ScrubRecord();
+}
+
+api::ScrubRecord scrub(Nodes& nodes, size_t through, GroupId group = kDataGroup) {
+  const Index before = record_at(nodes, through, group).index;
+  EXPECT_EQ(nodes.change(through, api::RequestScrub{group}).status.to_string(), "ok");
+  nodes.until([&] { return record_at(nodes, through, group).index > before; });
+  return record_at(nodes, through, group);
+}
 
 class Scrubbed : public Nodes {
  public:
@@ -16,34 +46,9 @@ class Scrubbed : public Nodes {
     settle();
   }
 
-  // Changes the state behind the log's back, as a bug would. The snapshot makes the change survive a restart.
-  void spoil(size_t i, GroupId group = kDataGroup) {
-    engine::Batch batch;
-    batch.put(engine::Family::kMeta, "spoiled", fmt::format("{}", i));
-    EXPECT_TRUE(replica(i, group).engine().write(std::move(batch)).ok());
-    save(i, group);
-  }
-  void save(size_t i, GroupId group = kDataGroup) {
-    bool saved = false;
-    in_turn(i, [&] {
-      node::Worker& worker = static_cast<node::NodeImpl&>(node(i)).workers().at(0);
-      worker.snapshots().take(replica(i, group), [&](const auto& file) { saved = file.ok(); });
-    });
-    until([&] { return saved; });
-  }
-  api::ScrubRecord record(size_t i, GroupId group = kDataGroup) {
-    const auto& scrubs = cluster_state(i)->upkeep->scrubs;
-    return scrubs.contains(group) ? scrubs.at(group) : api::ScrubRecord();
-  }
-  api::ScrubRecord scrub(size_t through, GroupId group = kDataGroup) {
-    const Index before = record(through, group).index;
-    EXPECT_EQ(change(through, api::RequestScrub{group}).status.to_string(), "ok");
-    until([&] { return record(through, group).index > before; });
-    return record(through, group);
-  }
   // Expects that all replicas are right, also after a power cut.
   void expect_repaired(size_t through, GroupId group = kDataGroup) {
-    until([&] { return record(through, group).wrong.empty(); });
+    until([&] { return record_at(*this, through, group).wrong.empty(); });
     for (const bool after_crash : {false, true}) {
       for (size_t i = 0; after_crash && i < size(); ++i) crash(i);
       for (size_t i = 0; after_crash && i < size(); ++i) ASSERT_EQ(start(i).to_string(), "ok");
@@ -65,14 +70,14 @@ TEST(Scrub, EqualReplicasAgreeAndAMissingOneIsNoMismatch) {
   Scrubbed nodes(1);
   const std::string large(200_KiB, 'x');  // several slices
   for (int i = 0; i < 25; ++i) ASSERT_TRUE(nodes.put(0, fmt::format("large{}", i), large).ok());
-  nodes.save(1);
-  api::ScrubRecord record = nodes.scrub(0);
+  save(nodes, 1);
+  api::ScrubRecord record = scrub(nodes, 0);
   EXPECT_EQ(record.hashes.size(), 3U);
   EXPECT_EQ(record.trusted, nodes.hash(0));
   EXPECT_TRUE(record.damage.empty());
   nodes.crash(2);
   nodes.pass(Millis(3'000));
-  record = nodes.scrub(0);
+  record = scrub(nodes, 0);
   EXPECT_EQ(record.hashes.size(), 2U);
   EXPECT_TRUE(record.trusted && record.wrong.empty());
 }
@@ -81,36 +86,36 @@ TEST(Scrub, EveryGroupIsComparedWhenItIsDue) {
   Scrubbed nodes(2);
   ASSERT_TRUE(nodes.change(0, api::SetScrub{60'000}).status.ok());
   nodes.pass(Millis(50'000));
-  EXPECT_EQ(nodes.record(0).index, Index());
-  nodes.until([&] { return nodes.record(0).trusted && nodes.record(0, kControlGroup).trusted; });
-  const Index first = nodes.record(0).index;
+  EXPECT_EQ(record_at(nodes, 0).index, Index());
+  nodes.until([&] { return record_at(nodes, 0).trusted && record_at(nodes, 0, kControlGroup).trusted; });
+  const Index first = record_at(nodes, 0).index;
   nodes.pass(Millis(50'000));
-  EXPECT_EQ(nodes.record(0).index, first);
-  nodes.until([&] { return nodes.record(0).index > first; });
+  EXPECT_EQ(record_at(nodes, 0).index, first);
+  nodes.until([&] { return record_at(nodes, 0).index > first; });
   ASSERT_TRUE(nodes.change(0, api::SetScrub{0}).status.ok());
-  const Index last = nodes.record(0).index;
+  const Index last = record_at(nodes, 0).index;
   nodes.pass(Millis(130'000));
-  EXPECT_EQ(nodes.record(0).index, last);
+  EXPECT_EQ(record_at(nodes, 0).index, last);
 }
 
 TEST(Scrub, OneOfTwoVotersIsRepairedAlthoughTheOtherRestartsMeanwhile) {
   Scrubbed nodes(31, 2);
   nodes.make_leader(0);
-  nodes.spoil(1);
-  ASSERT_FALSE(nodes.scrub(0).trusted);
+  spoil(nodes, 1);
+  ASSERT_FALSE(scrub(nodes, 0).trusted);
   ASSERT_TRUE(nodes.change(0, api::TrustReplica{.group = kDataGroup, .node = nodes.id(0)}).status.ok());
   nodes.until([&] { return !nodes.replica(1).running(); });
   nodes.crash(0);
   ASSERT_EQ(nodes.start(0).to_string(), "ok");
-  nodes.until([&] { return nodes.record(0).repairs == 1; });
+  nodes.until([&] { return record_at(nodes, 0).repairs == 1; });
   nodes.expect_repaired(0);
 }
 
 TEST(Scrub, AFollowerThatDiffersIsRepairedAndKeepsEvidence) {
   Scrubbed nodes(3);
   nodes.make_leader(0);
-  nodes.spoil(2);
-  const api::ScrubRecord record = nodes.scrub(0);
+  spoil(nodes, 2);
+  const api::ScrubRecord record = scrub(nodes, 0);
   EXPECT_EQ(record.wrong, std::set{nodes.id(2)});
   nodes.expect_repaired(0);
   EXPECT_TRUE(*nodes.fs(2).exists(fmt::format("/data/diverged/group-1-{}.snap", record.index)));
@@ -118,7 +123,7 @@ TEST(Scrub, AFollowerThatDiffersIsRepairedAndKeepsEvidence) {
   // The restart has replayed the verdict, which must not stop the replica again.
   nodes.pass(Millis(3'000));
   EXPECT_EQ(nodes.replica(2).starts(), 1U);
-  EXPECT_EQ(nodes.record(0).repairs, 1U);
+  EXPECT_EQ(record_at(nodes, 0).repairs, 1U);
 }
 
 TEST(Scrub, B26_leader_differs_and_sends_no_snapshot) {
@@ -129,7 +134,7 @@ TEST(Scrub, B26_leader_differs_and_sends_no_snapshot) {
   nodes.pass(Millis(5'000));
   const std::string value(100_KiB, 'm');
   for (int i = 0; i < 30; ++i) ASSERT_TRUE(nodes.put(0, fmt::format("k{}", i), value).ok());
-  nodes.spoil(0);
+  spoil(nodes, 0);
   // The leader learns the verdict only when it has begun a transfer to the node that returns.
   size_t chunks = 0, chunks_after_stop = 0;
   nodes.network().set_tap([&](Passing& passing) {
@@ -140,11 +145,11 @@ TEST(Scrub, B26_leader_differs_and_sends_no_snapshot) {
     const bool is_of_controller = raft_message(passing, group) && group == kControlGroup;
     return is_of_controller && passing.to == nodes.address(0).to_string() && chunks == 0 ? Fate::kDrop : Fate::kPass;
   });
-  EXPECT_EQ(nodes.scrub(1).wrong, std::set{nodes.id(0)});
+  EXPECT_EQ(scrub(nodes, 1).wrong, std::set{nodes.id(0)});
   ASSERT_TRUE(nodes.start(4).ok());
   nodes.until([&] { return !nodes.replica(0).running(); });
   EXPECT_TRUE(nodes.get(0, "k0").value == value) << "another node answers";
-  nodes.until([&] { return nodes.record(1).wrong.empty(); });
+  nodes.until([&] { return record_at(nodes, 1).wrong.empty(); });
   EXPECT_GT(chunks, 0U);
   EXPECT_LT(chunks, 30 * value.size() / 512) << "the transfer was not cut short";
   EXPECT_EQ(chunks_after_stop, 0U);
@@ -155,8 +160,8 @@ TEST(Scrub, B26_leader_differs_and_sends_no_snapshot) {
 TEST(Scrub, TheControllersOwnLeaderIsRepaired) {
   Scrubbed nodes(5);
   nodes.make_leader(2, kControlGroup);
-  nodes.spoil(2, kControlGroup);
-  EXPECT_EQ(nodes.scrub(0, kControlGroup).wrong, std::set{nodes.id(2)});
+  spoil(nodes, 2, kControlGroup);
+  EXPECT_EQ(scrub(nodes, 0, kControlGroup).wrong, std::set{nodes.id(2)});
   nodes.expect_repaired(0, kControlGroup);
 }
 
@@ -165,13 +170,13 @@ TEST(Scrub, WithoutAMajorityNothingStopsUntilAnOperatorDecides) {
     for (const GroupId group : {kDataGroup, kControlGroup}) {
       Scrubbed nodes(6, size);
       nodes.make_leader(1, group);
-      for (size_t i = 0; i < size; ++i) nodes.spoil(i, group);
-      EXPECT_FALSE(nodes.scrub(0, group).trusted);
+      for (size_t i = 0; i < size; ++i) spoil(nodes, i, group);
+      EXPECT_FALSE(scrub(nodes, 0, group).trusted);
       nodes.pass(Millis(3'000));
       for (size_t i = 0; i < size; ++i) EXPECT_TRUE(nodes.replica(i, group).running());
       ASSERT_TRUE(nodes.change(0, api::TrustReplica{.group = group, .node = nodes.id(0)}).status.ok());
       nodes.expect_repaired(0, group);
-      EXPECT_EQ(nodes.record(0, group).repairs, size - 1);
+      EXPECT_EQ(record_at(nodes, 0, group).repairs, size - 1);
     }
   }
 }
@@ -181,12 +186,12 @@ TEST(Scrub, AWrongReplicaIsRepairedOnceAnOperatorHasDecidedBetweenTheOthers) {
     Scrubbed nodes(7);
     nodes.make_leader(0, kControlGroup);
     nodes.make_leader(0);
-    nodes.spoil(2, group);
-    const std::set<NodeId> wrong = nodes.scrub(0, group).wrong;
+    spoil(nodes, 2, group);
+    const std::set<NodeId> wrong = scrub(nodes, 0, group).wrong;
     nodes.crash(2);
-    nodes.spoil(1, group);
+    spoil(nodes, 1, group);
     nodes.pass(Millis(3'000));
-    const api::ScrubRecord record = nodes.scrub(0, group);
+    const api::ScrubRecord record = scrub(nodes, 0, group);
     ASSERT_FALSE(record.trusted);
     ASSERT_TRUE(record.wrong == wrong && wrong.size() == 1);
     ASSERT_EQ(nodes.start(2).to_string(), "ok");
@@ -203,7 +208,7 @@ TEST(Scrub, ACrashAtAnyStepEndsInARepairUnderWrites) {
     Scrubbed nodes(seed);
     const GroupId group = seed % 3 == 0 ? kControlGroup : kDataGroup;
     nodes.make_leader(rng.below(3), group);
-    nodes.spoil(2, group);
+    spoil(nodes, 2, group);
     int64_t sent = 0, acknowledged = 0;
     bool is_writing = true, has_ended = false;
     std::function<void()> write = [&] {
@@ -217,13 +222,13 @@ TEST(Scrub, ACrashAtAnyStepEndsInARepairUnderWrites) {
       });
     };
     nodes.in_turn(0, write);
-    nodes.scrub(0, group);
+    scrub(nodes, 0, group);
     nodes.until([&] { return !nodes.replica(2, group).running(); });
     nodes.pass(Millis(static_cast<int64_t>(rng.below(seed % 2 == 0 ? 400 : 1'500))));
     const size_t victim = rng.chance(0.7) ? 2 : 1;
     rng.chance(0.5) ? nodes.crash(victim) : nodes.kill(victim);
     ASSERT_EQ(nodes.start(victim).to_string(), "ok");
-    nodes.until([&] { return nodes.record(0, group).wrong.empty(); });
+    nodes.until([&] { return record_at(nodes, 0, group).wrong.empty(); });
     is_writing = false;
     nodes.until([&] { return has_ended; });
     nodes.expect_repaired(0, group);
@@ -252,15 +257,15 @@ TEST(Scrub, DamagedFilesAreReportedAndReplaced) {
     Scrubbed nodes(7);
     ASSERT_TRUE(nodes.put(0, "rots", "this value rots").ok());
     nodes.settle();
-    if (dir == Nodes::snapshot_dir()) nodes.save(2);
+    if (dir == Nodes::snapshot_dir()) save(nodes, 2);
     ASSERT_TRUE(nodes.put(0, "later", "value").ok());
     nodes.pass(Millis(500));
     flip_text_in(nodes.fs(2), dir, "this value rots");
-    const api::ScrubRecord record = nodes.scrub(0);
+    const api::ScrubRecord record = scrub(nodes, 0);
     EXPECT_EQ(record.damage.size(), 1U);
     EXPECT_TRUE(record.damage.contains(nodes.id(2)) && record.wrong.empty());
     nodes.pass(Millis(1'000));
-    EXPECT_TRUE(nodes.scrub(0).damage.empty());
+    EXPECT_TRUE(scrub(nodes, 0).damage.empty());
     nodes.expect_repaired(0);
     EXPECT_EQ(nodes.status(2, kControlGroup).halted, "");
   }
@@ -279,7 +284,67 @@ TEST(Scrub, AFieldOfALargeHashThatDiffersIsFound) {
     batch.put(engine::Family::kParts, part->key(), std::string(part->value()) + "x");
   }
   ASSERT_TRUE(nodes.replica(2).engine().write(std::move(batch)).ok());
-  EXPECT_EQ(nodes.scrub(0).wrong, std::set{nodes.id(2)});
+  EXPECT_EQ(scrub(nodes, 0).wrong, std::set{nodes.id(2)});
+  nodes.expect_repaired(0);
+}
+
+TEST(Scrub, ARepairDoesNotStopASurvivorsControllerDuringAFailover) {
+  const testing::ExpectProbe reached("a repair waits for a recovery");
+  Sites sites(1, {.voters = 3, .standbys = 2});
+  spoil(sites, 3, kControlGroup);
+  ASSERT_TRUE(sites.change(0, api::RequestScrub{kControlGroup}).status.ok());
+  ASSERT_TRUE(sites.until([&] { return !record_at(sites, 3, kControlGroup).wrong.empty(); }));
+  sites.lose_first_site();
+  sites.pass(Millis(20'000));
+  ASSERT_EQ(outcome(sites.fail_over({3}, Loss::kAccepted)), "serves");
+  EXPECT_TRUE(sites.put(3, "k", "v").ok());
+}
+
+TEST(Scrub, TheLastVoterServesAlthoughADisasterHasTakenAllSourcesOfItsRepair) {
+  const testing::ExpectProbe reached("a last voter has no source for its repair");
+  Scrubbed nodes(8);
+  nodes.make_leader(0, kControlGroup);
+  spoil(nodes, 2);
+  ASSERT_TRUE(nodes.change(0, api::RequestScrub{kDataGroup}).status.ok());
+  ASSERT_TRUE(nodes.until([&] { return !record_at(nodes, 2).wrong.empty(); }));
+  nodes.crash(0);
+  nodes.crash(1);
+  nodes.pass(Millis(20'000));
+  ASSERT_EQ(outcome(run_recovery(nodes, {2}, {})), "serves");
+  nodes.pass(Millis(10'000));
+  EXPECT_EQ(nodes.put(2, "k", "v").to_string(), "ok");
+}
+
+TEST(Scrub, TheControllersOnlyVoterIsRepairedAlthoughItsSourceHasMissedTheVerdict) {
+  const testing::ExpectProbe reached("a replica that awaits its repair takes part again");
+  Sites sites(1, {});
+  spoil(sites, 0, kControlGroup);
+  ASSERT_FALSE(scrub(sites, 0, kControlGroup).trusted);
+  sites.pass(Millis(500));
+  sites.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, sites.id(1)); });
+  ASSERT_TRUE(sites.change(0, api::TrustReplica{.group = kControlGroup, .node = sites.id(1)}).status.ok());
+  ASSERT_TRUE(sites.until([&] { return !sites.replica(0, kControlGroup).running(); }));
+  sites.network().set_tap(nullptr);
+  EXPECT_TRUE(sites.until([&] { return record_at(sites, 0, kControlGroup).repairs == 1; }, Millis(60'000)));
+}
+
+TEST(Scrub, ARepairWaitsWhileItsReplicaInstallsASnapshot) {
+  const testing::ExpectProbe reached("a repair meets the installation of a snapshot");
+  Scrubbed nodes(9);
+  nodes.make_leader(0, kControlGroup);
+  nodes.make_leader(0);
+  spoil(nodes, 2);
+  const NodeId wrong = nodes.id(2);
+  nodes.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, wrong); });
+  ASSERT_EQ(scrub(nodes, 0).wrong, std::set{wrong});
+  nodes.crash(2);
+  nodes.pass(Millis(5'000));
+  for (int i = 0; i < 30; ++i) ASSERT_TRUE(nodes.put(0, fmt::format("k{}", i), "later").ok());
+  save(nodes, 0);
+  ASSERT_TRUE(nodes.start(2).ok());
+  nodes.slow_background(2, 100);
+  ASSERT_TRUE(nodes.until([&] { return nodes.replica(2).install().has_value(); }));
+  nodes.network().set_tap(nullptr);
   nodes.expect_repaired(0);
 }
 

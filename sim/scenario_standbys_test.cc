@@ -3,8 +3,11 @@
 
 #include "api/copies.h"
 #include "api/errors.h"
+#include "base/testing/expect_probe.h"
 #include "ledger.h"
+#include "lua/interpreter.h"
 #include "scenario_standbys.h"
+#include "server/script_call.h"
 
 namespace flux::sim {
 namespace {
@@ -351,6 +354,57 @@ TEST(Standbys, the_durability_of_a_request_delays_only_its_reply) {
   EXPECT_EQ(sites.replica(1).core().persisted_index(), sites.replica(0).core().last_index());
   EXPECT_EQ(put("3", kFull), ErrorCode::kOutcomeUnknown);
   EXPECT_EQ(sites.get(0, "k").value, "3");
+}
+
+TEST(Standbys, a_script_that_only_reads_is_refused_without_a_busy_loop_while_the_standby_is_silent) {
+  const testing::ExpectProbe reached("a script that only reads lacks the standbys");
+  Sites sites(1, {.mode = kSemi});
+  constexpr std::string_view kText = "return redis.call('get', 'k')";
+  const std::string sha = lua::sha1_hex(kText);
+  const std::string bytes = write_fields(server::ScriptRequest{.sha = sha, .text = kText});
+  sites.split();
+  const uint64_t events = sites.world().events();
+  const api::WriteReply reply = sites.write(0, {api::declared("k"), api::Script{.key = "k", .bytes = bytes}});
+  EXPECT_THAT(api::resp_error(reply.status), HasSubstr("NOREPLICAS"));
+  EXPECT_LT(sites.world().events() - events, 2'000U);
+}
+
+TEST(Switchover, keeps_a_learner_that_it_has_chosen_although_that_was_to_leave) {
+  const testing::ExpectProbe reached("a switchover keeps a learner that was to leave");
+  for (Millis delay(0); !reached.is_reached() && delay < Millis(10'000); delay += Millis(100)) {
+    Sites sites(1, {.voters = 3, .round_trip = Millis(200)});
+    ASSERT_EQ(sites.change(0, api::SetStandbyCopies{1}).status.to_string(), "ok");
+    ASSERT_EQ(sites.begin_switchover(0, {3}).status.to_string(), "ok");
+    sites.pass(delay);
+    if (sites.begin_switchover(3, {1}).status.ok()) sites.expect_voters({1});
+  }
+}
+
+// The first switchover gets stuck, because its standby falls behind in the data group just when it is due.
+TEST(Switchover, that_names_the_voter_and_the_only_standby_lets_another_standby_count_first) {
+  const testing::ExpectProbe reached("a switchover would take the last standby");
+  for (Millis delay(0); !reached.is_reached() && delay < Millis(3'000); delay += Millis(100)) {
+    Sites sites(1, {.mode = kSemi, .round_trip = Millis(200)});
+    std::set<std::pair<GroupId, NodeId>> behind = {{kOne, NodeId(3)}};
+    sites.network().set_tap([&](Passing& passing) {
+      const auto drops = [&](const auto& each) { return keep_out(passing, each.first, each.second) == Fate::kDrop; };
+      return std::ranges::any_of(behind, drops) ? Fate::kDrop : Fate::kPass;
+    });
+    ASSERT_EQ(sites.id(sites.add(api::NodeRole::kStandby)), NodeId(3));
+    sites.pass(Millis(3'000));
+    ASSERT_EQ(sites.begin_switchover(0, {1}).status.to_string(), "ok");
+    sites.pass(delay);
+    behind.insert({{kOne, NodeId(2)}, {kControlGroup, NodeId(2)}, {kControlGroup, NodeId(3)}});
+    sites.pass(Millis(5'000));
+    behind = {{kOne, NodeId(2)}, {kOne, NodeId(3)}};
+    sites.pass(Millis(5'000));
+    if (!sites.replica(0).leads() || sites.replica(0).core().membership().is_changing()) continue;
+    if (!sites.begin_switchover(0, {0, 1}).status.ok()) continue;
+    behind = {{kOne, NodeId(3)}};
+    sites.pass(Millis(5'000));
+    behind.clear();
+    sites.expect_voters({0, 1});
+  }
 }
 
 }  // namespace

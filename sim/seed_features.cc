@@ -21,14 +21,8 @@ std::optional<Feature> feature_named(std::string_view name) {
 }
 
 bool can_meet(Feature one, Feature other) {
-  using enum Feature;
-  const auto [first, second] = std::minmax(one, other);
   // RocksDB evicts nothing.
-  if (first == kLayers) return second != kEviction;
-  // FLUSHALL erases the keys of clients that expect to be their only writer.
-  constexpr Feature kOwners[] = {kSessions, kTransactions, kCommands, kLargeValues, kQueues,
-                                 kIndexes,  kEviction,     kUsers,    kReceipts,    kQuotas};
-  return first != kFlushes || std::ranges::count(kOwners, second) == 0;
+  return std::min(one, other) != Feature::kLayers || std::max(one, other) != Feature::kEviction;
 }
 
 void FeatureCoverage::add(const Features& features) {

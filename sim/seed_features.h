@@ -63,7 +63,7 @@ class Features {
 };
 
 std::optional<Feature> feature_named(std::string_view name);
-// False if the check of one cannot judge a run that has the other.
+// False if the product does not have both together.
 bool can_meet(Feature one, Feature other);
 
 // Counts the seeds that have had each feature, and each pair.

@@ -41,11 +41,12 @@ void SessionClient::next() {
   ++session_.sequence;
   current_ = std::make_shared<Request>(Request{.session = session_, .writes = draw_writes()});
   tries_ = in_vain_ = 0;
+  sent_ = world_.now();
   in_history_ = {};
   for (const Write& write : current_->writes) {
     in_history_.operations.push_back(workload_.add_operation(number_, write.kind, write.key, write.argument));
   }
-  workload_.exactly_once_.called(session_, current_->writes);
+  workload_.exactly_once_.called(session_, current_->writes, sent_);
   try_current();
 }
 
@@ -171,7 +172,11 @@ void SessionClient::finish(Outcome outcome, const api::WriteReply& reply) {
   }
   const Write& last = current_->writes.back();
   if (outcome == Outcome::kOk && (last.key.front() == 'k' || last.key.front() == 'l')) {
-    grown_ = {.key = last.key, .kind = last.kind, .size = std::stoull(*values.back()), .position = reply.position};
+    grown_ = {.key = last.key,
+              .kind = last.kind,
+              .size = std::stoull(*values.back()),
+              .position = reply.position,
+              .sent = sent_};
   }
   workload_.counts_.retries += tries_ - 1;
   workload_.finish(in_history_, outcome, values);
@@ -234,7 +239,7 @@ void SessionClient::read() {
 // These values only grow, so a read that includes the client's own write shows at least as much.
 void SessionClient::check_own(const std::optional<std::string>& value) const {
   const uint64_t now = !value ? 0 : grown_->kind == Kind::kAppend ? value->size() : std::stoull(*value);
-  if (now >= grown_->size) return;
+  if (now >= grown_->size || workload_.cluster_.flushes().may_follow(grown_->sent)) return;
   workload_.cluster_.report_anomaly(
       fmt::format("client {} has written {} up to {}, and then reads {} in the same session", number_, grown_->key,
                   grown_->size, now));

@@ -32,6 +32,7 @@ class SessionClient {
     history::Kind kind = history::Kind::kAppend;
     uint64_t size = 0;  // the number, or the length of the list, after the write
     api::Position position;
+    MonoTime sent;
   };
   using Answered = std::function<void(const api::WriteReply&)>;
 
@@ -65,6 +66,7 @@ class SessionClient {
   // The current request.
   std::shared_ptr<const Request> current_;
   Workload::Request in_history_;
+  MonoTime sent_;
   uint64_t tries_ = 0;    // attempts so far
   uint64_t in_vain_ = 0;  // attempts that certainly did not run
 };

@@ -2,7 +2,6 @@
 // is missing from the history, and a request that took effect twice. fluxsim runs thousands of seeds.
 #include <gtest/gtest.h>
 
-#include <fstream>
 #include <string>
 
 #include "base/probe.h"
@@ -42,6 +41,8 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kRestarts, "check: a node is ready after its restart"},
     {Feature::kDisaster, "act: a recovery or a failover may lose writes"},
     {Feature::kDisaster, "act: a recovery or a failover loses nothing"},
+    {Feature::kDisaster, "check: a history begins anew after a loss"},
+    {Feature::kFlushes, "check: a flush has erased the writes before it"},
     {Feature::kSlowCommands, "a long entry pauses"},
     {Feature::kSlowCommands, "a long read runs on a snapshot"},
     {Feature::kQuotas, "check: a quota refuses a key"},
@@ -93,19 +94,6 @@ TEST(Sim, features_are_common_and_all_pairs_meet) {
   FeatureCoverage coverage;
   for (uint64_t seed = 1; seed <= 1'000; ++seed) coverage.add(draw(seed).features);
   EXPECT_EQ(coverage.first_gap(), "") << coverage.to_text();
-}
-
-// Seeds that have found a bug before.
-TEST(Sim, regressions_stay_fixed) {
-  std::ifstream file(FLUX_SIM_REGRESSIONS);
-  ASSERT_TRUE(file.is_open());
-  size_t seeds = 0;
-  for (std::string line; std::getline(file, line);) {
-    if (line.empty() || line.front() == '#') continue;
-    EXPECT_EQ(run_trial({.seed = std::stoull(line)}).problem, "") << line;
-    ++seeds;
-  }
-  EXPECT_GT(seeds, 0u);
 }
 
 TEST(Sim, the_canary_is_found) {

@@ -22,7 +22,8 @@ TransactionClient::TransactionClient(TransactionWorkload& workload, uint64_t num
     : workload_(workload),
       number_(number),
       rng_(rng),
-      loop_(std::make_unique<SimLoop>(workload.world_, kFirstTransactionHost + number, clock_)) {}
+      loop_(std::make_unique<SimLoop>(workload.world_, kFirstTransactionHost + workload.options_.first_host + number,
+                                      clock_)) {}
 
 TransactionClient::~TransactionClient() {
   stream_.reset();

@@ -14,6 +14,7 @@ class TransactionClient;
 
 struct TransactionWorkloadOptions {
   size_t clients = 0;
+  uint64_t first_host = 0;  // two workloads need different ones
   // All clients begin a burst of requests at the same moments. With independent pauses, they would need far more
   // requests to meet at a key.
   Micros burst_every = Millis(1000);
@@ -38,6 +39,7 @@ class TransactionWorkload {
   // Runs the world until every key has been read through one of the hosts. Returns false if that takes too long.
   // REQUIRES: stopped and idle.
   bool read_all(const std::vector<size_t>& hosts);
+  void expect_flushes() { load_.expect_flushes(); }
   // Checks the whole history.
   void check();
 

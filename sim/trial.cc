@@ -14,6 +14,7 @@
 #include "disaster.h"
 #include "draws.h"
 #include "feed_watcher.h"
+#include "history/after_loss.h"
 #include "history/linearizability.h"
 #include "rot.h"
 
@@ -28,6 +29,12 @@ constexpr Micros kReplace = Millis(90'000);
 // The time for an actor to end a phase. A restore may wait for minutes.
 constexpr Micros kActorPhase = Millis(300'000);
 
+TransactionWorkloadOptions on_other_keys(TransactionWorkloadOptions options) {
+  options.load.prefix = "u:";
+  options.first_host = options.clients;
+  return options;
+}
+
 class Trial {
  public:
   Trial(const TrialOptions& options, Draws draws)
@@ -41,11 +48,16 @@ class Trial {
         cluster_(narrated(world_), std::move(draws.knobs), invariants_),
         workload_(world_, cluster_, draws.workload, Rng(draws.clients)),
         transactions_(world_, cluster_, draws.transactions, Rng(draws.transaction_clients)),
+        later_transactions_(world_, cluster_, on_other_keys(draws.transactions), Rng(draws.transaction_clients + 1)),
         faults_(world_, cluster_, without(draws.plan), Rng(draws.faults)),
         watcher_(world_, cluster_, Rng(draws.feed)),
         stage_{world_, cluster_, invariants_, faults_.hands(), draws.features, draws.workload.wall_error_max},
         actors_(make_actors(stage_, Rng(draws.actors))) {
     world_.set_chop(cluster_.knobs().chop);
+    cluster_.flushes().on_first = [this] {
+      transactions_.expect_flushes();
+      later_transactions_.expect_flushes();
+    };
   }
   ~Trial() {
     for (const auto& actor : actors_) actor->cancel();
@@ -64,10 +76,11 @@ class Trial {
     if (!failed() && has(Feature::kDoctor)) act_on_a_claim();
     faults_.stop();
     if (failed() || (has(Feature::kDisaster) && !faults_.hands().busy() && !strike())) return outcome();
+    if (cluster_.may_have_lost()) begin_new_history();
     make_peace();
     if (!failed() && has(Feature::kFeed) && !cluster_.may_have_lost()) check_feed();
     if (!failed()) take_turns(Actor::Phase::kAudit);
-    if (!failed() && !cluster_.may_have_lost()) check_histories();
+    if (!failed()) check_histories();
     return outcome();
   }
 
@@ -145,6 +158,15 @@ class Trial {
     return Disaster(stage_, minority_.fork(), wait, accept_loss).strike() && !failed();
   }
 
+  // The old site is gone by now, so the survivors owe their clients all promises again.
+  void begin_new_history() {
+    FLUX_PROBE("check: a history begins anew after a loss");
+    recovered_at_ = world_.now();
+    transactions_.stop();
+    later_transactions_.start();
+  }
+  TransactionWorkload& judged_transactions() { return recovered_at_ ? later_transactions_ : transactions_; }
+
   FaultPlan without(FaultPlan plan) const {
     for (const FaultKind kind : options_.without) plan.every[static_cast<size_t>(kind)] = Micros(0);
     return plan;
@@ -190,15 +212,16 @@ class Trial {
     pass(Micros(options_.seconds * 100'000));
     if (!failed()) end_plans();
     workload_.stop();
-    transactions_.stop();
+    judged_transactions().stop();
     stop_actors(Actor::Role::kClient);
     if (!failed()) end_plans();
     if (failed() || !settle(true) || !await_plans()) return;
     stage_.is_audit = true;
+    cluster_.flushes().end_all(world_.now());
     for (const size_t i : cluster_.members()) {
       if (!failed()) audit(i);
     }
-    if (!failed() && !cluster_.may_have_lost() && !transactions_.read_all(cluster_.members()))
+    if (!failed() && !judged_transactions().read_all(cluster_.members()))
       cluster_.report("the keys of transactions cannot be read in peace: " + describe());
     if (failed() || !settle(true)) return;
     invariants_.is_forked() ? compare_replicas() : compare_states();
@@ -291,7 +314,7 @@ class Trial {
     return true;
   }
 
-  bool clients_idle() const { return workload_.idle() && transactions_.idle(); }
+  bool clients_idle() const { return workload_.idle() && transactions_.idle() && later_transactions_.idle(); }
 
   // A seed may limit moves to some KiB a second, of which each worker has a share.
   Micros time_to_move_all() {
@@ -394,12 +417,13 @@ class Trial {
   }
 
   void check_histories() {
-    transactions_.check();
+    judged_transactions().check();
     history::History history = workload_.history();
+    if (recovered_at_) history = history::after_loss(history, recovered_at_->since_start().count());
     if (options_.canary && !leave_one_out(history)) in_vain_ = true;
     const history::Verdict verdict = history::check_linearizable(history, {.steps_max_per_key = 1'000'000});
     steps_ = verdict.steps;
-    undecided_ = verdict.answer == history::Verdict::Answer::kUndecided;
+    undecided_ = undecided_ || verdict.answer == history::Verdict::Answer::kUndecided;
     if (verdict.answer != history::Verdict::Answer::kNo) return;
     std::string text = fmt::format("not linearizable: key {}", verdict.key);
     for (const history::Operation& each : verdict.counterexample) text += "\n  " + history::to_text(each);
@@ -454,10 +478,12 @@ class Trial {
   Cluster cluster_;
   Workload workload_;
   TransactionWorkload transactions_;
+  TransactionWorkload later_transactions_;  // take over after a loss
   Faults faults_;
   FeedWatcher watcher_;
   Stage stage_;
   Actors actors_;
+  std::optional<MonoTime> recovered_at_;  // from a loss
   uint64_t steps_ = 0;
   bool undecided_ = false;
   bool in_vain_ = false;

@@ -47,7 +47,7 @@ WorkloadOptions WorkloadOptions::draw(Rng rng) {
   options.give_up_max = Micros(static_cast<int64_t>(rng.between(500'000, 8'000'000)));
   options.reads = 0.2 + 0.5 * rng.unit();
   options.session_clients = rng.below(4);
-  if (options.session_clients == 0 && rng.chance(0.7)) options.flushes = 0.02 * rng.unit();
+  if (rng.chance(0.2)) options.flushes = 0.02 * rng.unit();
   options.in_order = rng.chance(0.3);
   if (rng.chance(0.4)) options.scripts = 0.7 * rng.unit();
   return options;
@@ -58,8 +58,10 @@ Workload::Workload(World& world, Cluster& cluster, const WorkloadOptions& option
       cluster_(cluster),
       options_(options),
       rng_(rng),
-      exactly_once_(cluster.knobs().node.limits.session_window,
-                    [this](std::string problem) { cluster_.report_anomaly(std::move(problem)); }) {
+      exactly_once_(
+          cluster.knobs().node.limits.session_window,
+          [this](std::string problem) { cluster_.report_anomaly(std::move(problem)); },
+          [&cluster](MonoTime sent) { return cluster.flushes().may_follow(sent); }) {
   for (size_t i = 0; i < options_.clients; ++i) {
     clients_.push_back(std::make_unique<Client>(*this, i + 1, rng_.fork()));
   }
@@ -171,6 +173,7 @@ Workload::Request Workload::flush_all(uint64_t client) {
   Flush flush{.client = client, .called_us = now_us()};
   for (const std::string& key : keys_used_) flush.operations.push_back(add_operation(client, Kind::kDelete, key));
   flushes_.emplace(request.flush, std::move(flush));
+  cluster_.flushes().begin();
   return request;
 }
 
@@ -299,7 +302,10 @@ void Workload::finish(const Request& request, Outcome outcome, const std::vector
     if (outcome == Outcome::kOk && operation.kind == Kind::kGet) check_expired(operation);
     if (operation.kind == Kind::kLock && operation.result) holders_[operation.key] = *operation.result;
   }
-  if (request.flush != 0 && outcome != Outcome::kUnknown) flushes_.erase(request.flush);
+  if (request.flush != 0) {
+    cluster_.flushes().end(outcome, MonoTime() + Micros(flushes_.at(request.flush).called_us), world_.now());
+    if (outcome != Outcome::kUnknown) flushes_.erase(request.flush);
+  }
   switch (outcome) {
     case Outcome::kOk:
       ++counts_.ok;

@@ -29,8 +29,7 @@ struct WorkloadOptions {
   double reads = 0.4;
   double retry = 0.5;     // share of requests with unknown outcome that are sent again
   bool in_order = false;  // half of the clients use the range keyspace
-  // Share of writes that are FLUSHALL; 0 if there are session clients, which check what they wrote.
-  double flushes = 0;
+  double flushes = 0;     // share of writes that are FLUSHALL
   size_t session_clients = 0;
   double scripts = 0;  // share of requests
   // The largest difference between two wall clocks. Expiry is only as exact as this.

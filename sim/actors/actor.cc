@@ -17,12 +17,26 @@ void Actor::begin(Phase phase) {
     if (phase == Phase::kPrepare) return prepare();
     if (phase == Phase::kAudit) {
       // An earlier audit may have ended in an election.
-      if (insist("a leader of the controller", [this] { return !cluster_.members().empty(); })) audit();
+      if (!insist("a leader of the controller", [this] { return !cluster_.members().empty(); })) return;
+      if (insist("a look at the keys after a flush", [this] { return follow_flushes(); })) audit();
       return;
     }
-    while (!is_stopped_) step();
+    while (!is_stopped_) {
+      follow_flushes();
+      step();
+    }
     if (!is_cancelled_) finish();
   });
+}
+
+bool Actor::follow_flushes() {
+  const uint64_t news = cluster_.flushes().news();
+  const MonoTime began = now();
+  if (news == news_of_flushes_) return true;
+  if (!relearn()) return false;
+  news_of_flushes_ = news;
+  relearned_at_ = began;
+  return true;
 }
 
 void Actor::resume_if_due() {
@@ -70,6 +84,10 @@ bool Actor::insist(std::string_view what, const std::function<bool()>& attempt) 
 
 void Actor::report(std::string problem) {
   if (!is_cancelled_) cluster_.report(std::move(problem));
+}
+
+void Actor::report_difference(std::string problem) {
+  if (!cluster_.flushes().may_follow(relearned_at_)) report(std::move(problem));
 }
 
 Status Actor::change(const api::ClusterRequest& request) {

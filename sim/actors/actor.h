@@ -78,11 +78,16 @@ class Actor {
   virtual void prepare() {}
   // Is repeated until stop().
   virtual void step() = 0;
+  // Before a step or the audit, if a FLUSHALL has begun or ended: makes the actor's model of its keys true again.
+  // Returns false if that has to be repeated.
+  virtual bool relearn() { return true; }
   // After the last step.
   virtual void finish() {}
   // When the cluster has come to rest. The actors take turns.
   virtual void audit() {}
 
+  // Reports that the keys differ from the model, unless a FLUSHALL since relearn() may be the reason.
+  void report_difference(std::string problem);
   // Sleeps for a random time. Returns false if the actor is stopped, and then at once.
   bool rest(Millis least, Millis most);
   // Calls `begin(node, done)` on the first loop of a host, perhaps after this has returned. nullopt: no answer came.
@@ -109,10 +114,14 @@ class Actor {
   Rng rng_;
 
  private:
+  bool follow_flushes();
+
   const Role role_;
   env::Fiber fiber_;
   const std::function<bool()>* awaited_ = nullptr;
   MonoTime waits_until_;
+  uint64_t news_of_flushes_ = 0;
+  MonoTime relearned_at_;
   bool is_stopped_ = false;
   bool is_cancelled_ = false;
 };

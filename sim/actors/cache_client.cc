@@ -18,6 +18,7 @@ class CacheClient final : public Actor {
   struct Cached {
     std::string value;
     bool is_spared = false;
+    MonoTime sent;
   };
 
   void prepare() override {
@@ -35,14 +36,17 @@ class CacheClient final : public Actor {
     Words command = {"set", key, fmt::format("{:<{}}", ++writes_, kCachedBytes)};
     const bool has_deadline = rng_.chance(0.97);
     if (has_deadline) command.insert(command.end(), {"ex", std::to_string(rng_.between(3'000, 4'000))});
+    const MonoTime sent = now();
     const RespReply reply = connection_.ask(command);
     if (is_unknown(reply)) in_doubt_.insert(key), cached_.erase(key);
-    if (!is_error(reply)) cached_[key] = {.value = command[2], .is_spared = !has_deadline && api::is_volatile(policy_)};
+    if (!is_error(reply))
+      cached_[key] = {.value = command[2], .is_spared = !has_deadline && api::is_volatile(policy_), .sent = sent};
   }
 
   void judge(const std::string& key, const RespReply& reply) {
     const auto cached = cached_.find(key);
     if (is_error(reply) || (is_null(reply) && cached == cached_.end())) return;
+    if (is_null(reply) && cluster_.flushes().may_follow(cached->second.sent)) return void(cached_.erase(cached));
     if (is_null(reply) && !cached->second.is_spared) {
       FLUX_PROBE("check: a key is seen to be evicted");
       return void(cached_.erase(cached));

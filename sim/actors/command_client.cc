@@ -55,6 +55,13 @@ class CommandClient final : public Actor {
     if (first.may_write && !is_error(results[0])) learn(request.keys);
   }
 
+  bool relearn() override {
+    expected_.clear();
+    const std::vector<std::string> keys = source_.keys();
+    learn({keys.begin(), keys.end()});
+    return true;
+  }
+
   void audit() override {
     compare_with_model();
     model_.clear();
@@ -137,8 +144,8 @@ class CommandClient final : public Actor {
       const DrawnCommand& command = request.commands[i];
       const RespReply expected = model::run(*command.known, model_, command.words);
       if (model::agree(command.known->match, expected, results[i])) continue;
-      return report(fmt::format("'{}' answers {}, and the model {}", text_of(command), history::to_text(results[i]),
-                                history::to_text(expected)));
+      return report_difference(fmt::format("'{}' answers {}, and the model {}", text_of(command),
+                                           history::to_text(results[i]), history::to_text(expected)));
     }
   }
 

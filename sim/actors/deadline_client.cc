@@ -42,6 +42,11 @@ class DeadlineClient final : public Actor {
     if (!is_error(reply)) deadlines_[number] = deadline;
   }
 
+  bool relearn() override {
+    deadlines_.clear();
+    return true;
+  }
+
   void audit() override {
     for (const auto& [number, deadline] : deadlines_) judge(number, connection_.insist(read_of(number)));
   }
@@ -51,7 +56,8 @@ class DeadlineClient final : public Actor {
     FLUX_PROBE("check: a far deadline is read back");
     const std::string& found = reply.items.empty() ? reply.text : reply.items.front().text;
     if (found != deadlines_.at(number))
-      report(fmt::format("the deadline of {} is {}, and should be {}", key_of(number), found, deadlines_.at(number)));
+      report_difference(
+          fmt::format("the deadline of {} is {}, and should be {}", key_of(number), found, deadlines_.at(number)));
   }
 
   RespConnection connection_{*this, rng_.fork()};

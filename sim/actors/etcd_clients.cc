@@ -116,10 +116,14 @@ class EtcdRecorder final : public EtcdClient {
     if (note(all->header().revision(), known)) report("etcd: the revision has not jumped after a disaster");
   }
 
-  bool can_have_store() const { return cluster_.cluster_state(cluster_.members().front())->version >= kVersion3; }
+  // A disaster ends a rolling upgrade, and a store needs cluster version 3.
+  bool awaits_upgrade() const {
+    return stage_.features.has(Feature::kUpgrade) &&
+           cluster_.cluster_state(cluster_.members().front())->version < kVersion3;
+  }
 
   void audit() override {
-    if (is_cancelled() || !can_have_store()) return;
+    if (is_cancelled() || awaits_upgrade()) return;
     if (stage_.aftermath || has_jumped())
       return void(insist("an answer of the etcd store", [this] { return check_jump(), has_jumped(); }));
     std::optional<etcdpb::RangeResponse> all;

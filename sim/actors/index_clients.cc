@@ -41,12 +41,22 @@ class IndexClient final : public Actor {
     is_created_&& rng_.chance(0.35) ? void(search(draw_city(), rng_.below(kAges))) : write();
   }
 
+  bool learn(const std::string& key) {
+    const RespReply reply = connection_.ask({"hgetall", key});
+    if (is_error(reply)) return false;
+    people_.erase(key);
+    for (size_t i = 0; i + 1 < reply.items.size(); i += 2) people_[key][reply.items[i].text] = reply.items[i + 1].text;
+    return true;
+  }
+
+  bool relearn() override {
+    return std::ranges::all_of(written_,
+                               [this](const std::string& key) { return in_doubt_.contains(key) || learn(key); });
+  }
+
   void audit() override {
     insist("FT.CREATE", [this] { return is_created_ || create(); });
-    for (const std::string& key : std::exchange(in_doubt_, {})) {
-      const Replies pairs = connection_.insist({"hgetall", key}).items;
-      for (size_t i = 0; i + 1 < pairs.size(); i += 2) people_[key][pairs[i].text] = pairs[i + 1].text;
-    }
+    for (const std::string& key : std::exchange(in_doubt_, {})) insist("HGETALL", [&] { return learn(key); });
     for (uint64_t city = 0; city < kCities; ++city)
       insist("a search", [&] { return search(fmt::format("c{}", city), 0); });
     check_unique_mails(*this, connection_);
@@ -85,6 +95,7 @@ class IndexClient final : public Actor {
   }
 
   bool has_run(const Words& command, const Words& keys) {
+    written_.insert(keys.begin(), keys.end());
     const RespReply reply = connection_.ask(command);
     for (const std::string& key : is_unknown(reply) ? keys : Words()) in_doubt_.insert(key), people_.erase(key);
     return !is_error(reply);
@@ -105,7 +116,7 @@ class IndexClient final : public Actor {
         expected.insert(key);
     }
     if (found != expected)
-      report(
+      report_difference(
           fmt::format("'{}' finds [{}], and not [{}]", query, absl::StrJoin(found, " "), absl::StrJoin(expected, " ")));
     return true;
   }
@@ -115,6 +126,7 @@ class IndexClient final : public Actor {
   RespConnection connection_{*this, rng_.fork()};
   bool is_created_ = false;
   std::map<std::string, Person> people_;
+  std::set<std::string> written_;
   std::set<std::string> in_doubt_;
 };
 

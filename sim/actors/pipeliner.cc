@@ -69,17 +69,24 @@ class Pipeliner final : public Actor {
                                                      : reply.items.at(key.is_hash ? 1 : i).text;
       FLUX_PROBE("check: a read of a mixed pipeline is judged");
       if (seen == key.value || key.in_doubt.contains(seen)) continue;
-      report(fmt::format("{} of {} in a pipeline returns '{}' instead of '{}'", step.command[0], key.name, seen,
-                         key.value));
+      report_difference(fmt::format("{} of {} in a pipeline returns '{}' instead of '{}'", step.command[0], key.name,
+                                    seen, key.value));
     }
     if (step.writes != nullptr) step.writes->value = step.value;
   }
 
+  static Words read_of(const Key& key) { return key.is_hash ? Words{"hget", key.name, "f"} : Words{"get", key.name}; }
+
+  bool relearn() override {
+    return std::ranges::all_of(keys_, [this](Key& key) {
+      const RespReply reply = connection_.ask(read_of(key));
+      if (!is_error(reply)) key.value = reply.text;
+      return !is_error(reply);
+    });
+  }
+
   void audit() override {
-    for (Key& key : keys_) {
-      const Step look{key.is_hash ? Words{"hget", key.name, "f"} : Words{"get", key.name}, {&key}};
-      judge(look, connection_.insist(look.command));
-    }
+    for (Key& key : keys_) judge({read_of(key), {&key}}, connection_.insist(read_of(key)));
   }
 
   static constexpr size_t kStrings = 3;

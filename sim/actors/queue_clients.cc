@@ -10,7 +10,7 @@ namespace {
 constexpr const char* kQueueKeys[] = {"q:a", "q:b", "q:c"};
 
 struct QueueBook {
-  std::set<std::string> acknowledged;
+  std::map<std::string, MonoTime> acknowledged;  // with the time of the push
   std::set<std::string> in_doubt;
   std::set<std::string> delivered;
   size_t pops_in_doubt = 0;
@@ -54,9 +54,10 @@ class Producer final : public Actor {
 
   bool push() {
     const std::string element = std::to_string(++pushes_);
+    const MonoTime sent = now();
     const RespReply reply = connection_.ask({"rpush", kQueueKeys[rng_.below(std::size(kQueueKeys))], element});
     if (is_unknown(reply)) book_.in_doubt.insert(element);
-    if (!is_error(reply)) book_.acknowledged.insert(element);
+    if (!is_error(reply)) book_.acknowledged[element] = sent;
     return !is_error(reply);
   }
 
@@ -68,7 +69,9 @@ class Producer final : public Actor {
         note_delivery(*this, book_, left.text);
       connection_.insist({"del", key});
     }
-    const auto is_missing = [&](const std::string& element) { return !book_.delivered.contains(element); };
+    const auto is_missing = [&](const auto& pushed) {
+      return !book_.delivered.contains(pushed.first) && !cluster_.flushes().may_follow(pushed.second);
+    };
     const auto missing = static_cast<size_t>(std::ranges::count_if(book_.acknowledged, is_missing));
     if (missing > book_.pops_in_doubt)
       report(fmt::format("the queues have lost {} elements, and {} pops are in doubt", missing, book_.pops_in_doubt));

@@ -81,6 +81,11 @@ class ReceiptClient final : public Actor {
   std::string problem_of(const Receipt& receipt, bool is_found, const node::ClusterState& state) {
     if (!receipt.status.ok())
       return is_found && !is_indeterminate(receipt.status.code()) ? "was refused, and is there" : "";
+    if (!stage_.aftermath && cluster_.flushes().must_follow(receipt.answered)) {
+      FLUX_PROBE("check: a flush has erased the writes before it");
+      return is_found ? "has outlived a later flush" : "";
+    }
+    if (!is_found && cluster_.flushes().may_follow(receipt.sent)) return "";
     if (!stage_.aftermath) return is_found ? "" : "is lost";
     const Aftermath& after = *stage_.aftermath;
     const auto kept = after.verdicts.find(receipt.position.group);

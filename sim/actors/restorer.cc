@@ -150,7 +150,8 @@ class Restorer final : public Actor {
     const Micros clock_error = stage_.wall_error_max + Millis(2);
     const Millis cut_age(std::max(backup::kCutAgeMaxMs, backup::kGroupChangeMaxMs));
     for (const Receipt& each : *receipts_) {
-      const bool is_due = each.status.ok() && each.answered + cut_age + clock_error < moment;
+      const bool is_due = each.status.ok() && each.answered + cut_age + clock_error < moment &&
+                          !cluster_.flushes().may_follow(each.sent);
       const bool is_later = each.sent > moment + clock_error;
       if (found.contains(each.key) ? !is_later : !is_due) continue;
       return report(fmt::format("the restore of {} us {} {}, which was written from {} to {} us",

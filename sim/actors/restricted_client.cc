@@ -82,6 +82,7 @@ class RestrictedClient final : public Actor {
 
   void audit() override {
     for (const char* const key : {kSecretKey, kShownKey}) {
+      if (cluster_.flushes().may_follow(MonoTime()) && is_null(owner_.insist({"get", key}))) continue;
       if (owner_.insist({"get", key}).text != kGuardedValue || owner_.insist({"pttl", key}).text != "-1")
         report(fmt::format("the key {} was changed", key));
     }

@@ -36,6 +36,17 @@ class Swapper final : public Actor {
     }
   }
 
+  // The next step fills both databases anew.
+  bool relearn() override {
+    is_filled_ = false;
+    swaps_ = 0;
+    return std::ranges::all_of(sides_, [this](RespConnection& side) {
+      const RespReply reply = side.ask({"del", "only:0", "only:1"});
+      is_in_doubt_ = is_in_doubt_ || is_unknown(reply);
+      return !is_error(reply);
+    });
+  }
+
   void audit() override {
     if (!is_filled_) return;
     const size_t shift = is_in_doubt_ ? sides_[0].insist({"get", "both:a"}).text != kSwapped[0] : swaps_ % 2;
@@ -51,8 +62,8 @@ class Swapper final : public Actor {
     if (swaps_ > 0) FLUX_PROBE("check: a swapped database is read back");
     if (texts_of(replies[0]) != std::set(wanted.begin(), wanted.end()) ||
         texts_of(replies[1]) != std::set<std::string>{kSwapped[origin]}) {
-      report(fmt::format("after {} swaps, database {} has {} with {}", swaps_, kSwapped[side],
-                         history::to_text(replies[0]), history::to_text(replies[1])));
+      report_difference(fmt::format("after {} swaps, database {} has {} with {}", swaps_, kSwapped[side],
+                                    history::to_text(replies[0]), history::to_text(replies[1])));
     }
     return true;
   }

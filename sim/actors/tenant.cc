@@ -58,8 +58,13 @@ class Tenant final : public Actor {
     const std::string key = *stored_.begin();
     const RespReply reply = connection_.ask({"del", key});
     if (quota_in(reply)) return report("a quota refuses a deletion");
-    if (!is_error(reply) && reply.integer != 1) return report(fmt::format("key {} of the tenant is gone", key));
+    if (!is_error(reply) && reply.integer != 1) report_difference(fmt::format("key {} of the tenant is gone", key));
     if (!is_error(reply) || is_unknown(reply)) stored_.erase(key);
+  }
+
+  bool relearn() override {
+    stored_.clear();
+    return true;
   }
 
   void audit() override {

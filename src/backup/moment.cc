@@ -5,6 +5,8 @@
 #include <algorithm>
 
 #include "base/overloaded.h"
+#include "base/planted.h"
+#include "base/probe.h"
 #include "base/progress.h"
 #include "kv/entry_codec.h"
 #include "kv/shard_command.h"
@@ -121,6 +123,7 @@ class Stretch {
     for (const Cause& cause : std::ranges::equal_range(causes_, need.fact, {}, &Cause::fact)) {
       if (cause.index <= cause.log->through || cause.stamp > need.causes_until) continue;
       if (need.kind == Fact::kFinished) {
+        FLUX_PROBE("a moment needs a later Finish");
         missing_finishes_.insert(need.fact);
       } else {
         cause.log->through = cause.index;
@@ -204,7 +207,9 @@ Result<std::optional<Moment>> find_moment(const Repository& repository, const In
   const std::optional<Moment> none;
   const Span* const span = inventory.span_of(cut);
   FLUX_TRY(const api::Cut first, read_cut(repository, cut));
-  if (span == nullptr || cut == span->last.link || time <= first.time + kCutAgeMaxMs) return none;
+  if (is_planted("restore_takes_an_old_cut") || span == nullptr || cut == span->last.link ||
+      time <= first.time + kCutAgeMaxMs)
+    return none;
   Stretch stretch(first, time);
   std::optional<api::Cut> next;
   LinkNumber last_link;

@@ -13,6 +13,7 @@
 #include "backup/user_keys.h"
 #include "backup/whole_restore.h"
 #include "base/log.h"
+#include "base/planted.h"
 
 namespace flux::backup {
 namespace {
@@ -236,7 +237,8 @@ class Restoration {
 
   Status prepare_kept_keys() {
     const std::string& beside = options_.beside;
-    if (options_.replaces || (!options_.until_flush && beside.empty())) return {};
+    if (options_.replaces || (!options_.until_flush && beside.empty()) || is_planted("undo_keeps_keys_in_silence"))
+      return {};
     FLUX_TRY(const bool can_read, target_.can_read_keys());
     if (!can_read && !beside.empty()) return {ErrorCode::kUnsupported, "--beside needs newer nodes; use -k with --as"};
     if (!can_read)

@@ -309,8 +309,10 @@ void Client::on_answer(uint64_t number, GroupId group, const std::string& node, 
   }
   // The answer names the node's newest map, but its worker may have refused by an older one. So it must say so twice.
   constexpr std::string_view kMayBeDropped = "the keyspace of the request is new to the node, or has been dropped";
-  if (api::is_dropped_keyspace(failure) && open.refused.message() != kMayBeDropped)
+  if (api::is_dropped_keyspace(failure) && open.refused.message() != kMayBeDropped) {
+    FLUX_PROBE("a client doubts that a keyspace is dropped");
     failure = Status(ErrorCode::kUnavailable, std::string(kMayBeDropped));
+  }
   const ErrorCode code = failure.code();
   // The user was changed since he has logged in, or the node has forgotten his login.
   if (code == ErrorCode::kUnauthenticated) {

@@ -3,6 +3,8 @@
 
 #include <optional>
 
+#include "api/dropped_keyspace.h"
+#include "base/testing/expect_probe.h"
 #include "client/client.h"
 #include "ctrl/config_delta.h"
 #include "env/testing/fake_net.h"
@@ -299,6 +301,19 @@ TEST_F(ClientLinkTest, more_requests_than_it_keeps_are_refused) {
   const auto third = begin_increment();
   ASSERT_TRUE(third->has_value());
   EXPECT_EQ((*third)->code(), ErrorCode::kOverloaded);
+}
+
+TEST_F(ClientLinkTest, a_keyspace_counts_as_dropped_only_if_the_node_says_so_twice) {
+  const testing::ExpectProbe reached("a client doubts that a keyspace is dropped");
+  greet();
+  for (const bool is_dropped : {false, true}) {
+    const auto outcome = begin_increment();
+    const api::WriteReply dropped{.status = api::dropped_keyspace()}, served{.results = {{.integer = 1, .value = {}}}};
+    answer_write(await(net::WireMessage::kWrite), dropped);
+    ASSERT_FALSE(outcome->has_value());
+    answer_write(await(net::WireMessage::kWrite), is_dropped ? dropped : served);
+    EXPECT_EQ(outcome->value(), is_dropped ? dropped.status : Status());
+  }
 }
 
 }  // namespace

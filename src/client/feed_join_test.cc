@@ -11,7 +11,7 @@ namespace {
 using api::Change;
 using api::ChangeCause;
 using api::ChangeKind;
-using testing::ElementsAre;
+using ::testing::ElementsAre;
 
 Change written(std::string_view key, std::string_view value, uint64_t previous, uint64_t version = 9) {
   return {.version = Version(version), .previous = Version(previous), .key = key, .value = value};

@@ -3,6 +3,8 @@
 
 #include "ctrl/transition.h"
 
+#include "base/planted.h"
+
 namespace flux::ctrl {
 namespace {
 
@@ -37,7 +39,7 @@ std::optional<uint64_t> hash_of_majority(const ReportScrub& report) {
 void judge_replicas(api::ScrubRecord& record) {
   for (const auto& [node, hash] : record.hashes) {
     if (record.trusted == hash) record.wrong.erase(node);
-    if (record.trusted && record.trusted != hash) record.wrong.insert(node);
+    if (record.trusted && record.trusted != hash && !is_planted("scrub_calls_nobody_wrong")) record.wrong.insert(node);
   }
 }
 

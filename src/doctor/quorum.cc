@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/planted.h"
 #include "doctor/facts.h"
 #include "doctor/wording.h"
 
@@ -30,7 +31,8 @@ std::string Quorum::hindrance(NodeId node, const NodeSet& lost) const {
 
 int64_t Quorum::spare_voters(const NodeSet& lost) const {
   const std::vector<NodeId>& voters = group_.voters;
-  const int64_t spare = std::ssize(able(voters, lost)) - (std::ssize(voters) / 2 + 1);
+  const int64_t spare =
+      std::ssize(able(voters, lost)) - (is_planted("doctor_needs_no_quorum") ? 0 : std::ssize(voters) / 2 + 1);
   // Any voter may win the next election, and a leader without memory refuses data.
   const auto may_refuse = [&](NodeId node) { return !lost.contains(node) && lacks_memory(node); };
   const bool elects = std::ranges::any_of(voters, [&](NodeId node) { return lost.contains(node); });

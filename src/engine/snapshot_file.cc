@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "base/codec.h"
+#include "base/planted.h"
 #include "base/portion.h"
 
 namespace flux::engine {
@@ -41,6 +42,7 @@ std::unique_ptr<SnapshotWriter> SnapshotWriter::append_to(std::string& out, std:
 
 Status SnapshotWriter::add(Family family, std::string_view key, std::string_view value) {
   FLUX_CHECK(!finished_);
+  if (is_planted("snapshot_without_sessions") && family == Family::kSession) return {};
   if (family != family_) {
     FLUX_CHECK(family > family_);
     FLUX_RETURN_IF_ERROR(close_chunk());

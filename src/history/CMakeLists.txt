@@ -1,6 +1,6 @@
 flux_library(history
   SOURCES
-    command.cc linearizability.cc list_append.cc list_commands.cc operation.cc precedence_graph.cc resp_reply.cc script.cc
+    after_loss.cc command.cc linearizability.cc list_append.cc list_commands.cc operation.cc precedence_graph.cc resp_reply.cc script.cc
     transaction_load.cc
   DEPS api base
   USES absl::flat_hash_map absl::flat_hash_set Boost::json)

@@ -5,6 +5,7 @@
 #include <numeric>
 
 #include "base/rng.h"
+#include "history/after_loss.h"
 #include "history/linearizability.h"
 
 namespace flux::history {
@@ -289,6 +290,28 @@ TEST(Operation, bad_lines_say_what_is_wrong) {
   EXPECT_THAT(why(with("\"returned_us\":2", "\"returned_us\":0")), ::testing::HasSubstr("before"));
   EXPECT_THAT(why(with("\"called_us\":1", "\"called_us\":\"x\"")), ::testing::HasSubstr("must be a number"));
   EXPECT_THAT(why(with("\"key\":\"k\"", "\"key\":\"\xE2\x82\xAC\"")), ::testing::HasSubstr("'key' must be a string"));
+}
+
+TEST(AfterLoss, forgives_what_the_recovery_has_lost_and_nothing_later) {
+  const auto at = [](int64_t time, Kind kind, std::string argument, std::optional<std::string> result = {}) {
+    return Operation{.key = "k",
+                     .kind = kind,
+                     .argument = std::move(argument),
+                     .outcome = Outcome::kOk,
+                     .result = std::move(result),
+                     .called_us = time,
+                     .returned_us = time + 1};
+  };
+  const auto passes = [](const History& history) {
+    return check_linearizable(after_loss(history, 30), {}).answer == Verdict::Answer::kYes;
+  };
+  History history = {at(10, Kind::kSet, "kept"), at(20, Kind::kSet, "lost"), at(40, Kind::kGet, "", "kept")};
+  EXPECT_TRUE(passes(history));
+  history.push_back(at(50, Kind::kGet, "", "lost"));
+  EXPECT_FALSE(passes(history));
+  history.back() = at(50, Kind::kSet, "new");
+  history.push_back(at(60, Kind::kGet, "", "kept"));
+  EXPECT_FALSE(passes(history));
 }
 
 }  // namespace

@@ -346,7 +346,7 @@ LoadRequest TransactionLoad::second_round(const Request& watch, Outcome outcome)
   const std::optional<int64_t> from = parse_integer(watch.replies[1].text);
   const std::optional<int64_t> to = parse_integer(watch.replies[2].text);
   if (outcome != Outcome::kOk || !from || !to) {
-    if (outcome == Outcome::kOk) report(watch, "one of two accounts has no balance");
+    if (outcome == Outcome::kOk && !expects_flushes_) report(watch, "one of two accounts has no balance");
     Request request{.type = Type::kUnwatch, .client = watch.client};
     add_command(request, {"UNWATCH"});
     return request;
@@ -414,6 +414,7 @@ void TransactionLoad::mark_copy(const Request& request, size_t value, Copy state
 }
 
 void TransactionLoad::check_bank(const Request& request) {
+  if (expects_flushes_) return;
   ++counts_.audits;
   const std::vector<RespReply>& balances = request.replies.back().items;
   int64_t total = 0;
@@ -431,14 +432,20 @@ void TransactionLoad::check_token(const Request& request) {
   const std::vector<RespReply>& places = request.replies.back().items;
   const auto token = std::ranges::find(places, kToken, &RespReply::text);
   const auto empty = static_cast<size_t>(std::ranges::count(places, ReplyType::kNull, &RespReply::type));
+  if (expects_flushes_ && empty == kTokenPlaces) return;
   if (places.size() != kTokenPlaces || token == places.end() || empty != kTokenPlaces - 1) {
     return report(request, "MGET does not see exactly one token in the keys between which RENAME moves it");
   }
   token_at_ = static_cast<size_t>(token - places.begin());
 }
 
+void TransactionLoad::expect_flushes() {
+  problem_ = check();
+  expects_flushes_ = true;
+}
+
 std::string TransactionLoad::check() const {
-  if (!problem_.empty()) return problem_;
+  if (!problem_.empty() || expects_flushes_) return problem_;
   const ListVerdict verdict = check_list_appends(history_);
   return verdict.anomaly == Anomaly::kNone ? "" : "not strictly serializable: " + verdict.explanation;
 }

@@ -105,6 +105,10 @@ class TransactionLoad {
   void begin_final_reads();
   bool has_final_reads() const { return unread_ && unread_->empty(); }
 
+  // Call it before a FLUSHALL is sent. The history so far is checked now. Later, lists, accounts and the token may
+  // vanish, but the copies must still be equal, and no second token may appear.
+  void expect_flushes();
+
   // The first violation that a single reply has shown; empty if there is none.
   const std::string& problem() const { return problem_; }
   // Returns problem(), or else the anomaly in the history of the lists; empty if there is none.
@@ -166,6 +170,7 @@ class TransactionLoad {
   std::vector<Copy> copies_;                    // by value
   std::set<uint64_t> may_watch_;                // the clients whose last UNWATCH was refused
   SetUp set_up_ = SetUp::kDue;
+  bool expects_flushes_ = false;
   uint64_t token_generation_ = 0;
   size_t token_at_ = 0;  // as last seen
   std::optional<int64_t> bank_total_;

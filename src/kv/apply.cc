@@ -9,6 +9,7 @@
 #include "api/limits.h"
 #include "api/read_codec.h"
 #include "base/overloaded.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "base/text.h"
 #include "kv/collection_format.h"
@@ -379,7 +380,8 @@ Status Executor::apply_expire_due(const api::ExpireDue& command, Version version
   if (now.live && now.stored->first_field_deadline <= now_)
     return erase_expired_fields(key, *now.stored, version, result);
   // The key may have been written again, or given another deadline, since the leader looked.
-  if (!now.stored || now.live || now.stored->due() != command.deadline) return {};
+  if (!now.stored || ((now.live || now.stored->due() != command.deadline) && !is_planted("expires_what_was_renewed")))
+    return {};
   state_.draft.erase(key, *now.stored);
   result.applied = true;
   return {};

@@ -5,6 +5,7 @@
 
 #include "api/keyspace.h"
 #include "api/limits.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "kv/collection_format.h"
 #include "kv/config_cuts.h"
@@ -260,7 +261,7 @@ Status apply(GroupState& state, const Import& command, Version version, api::Com
   if (chunk.has_own_clock || state.own_clock != GroupState::kNoOwnClock) {
     state.own_clock = std::max(state.clock(), chunk.has_own_clock ? chunk.own_clock : wall_of(chunk.clock));
   }
-  state.last_version = std::max(state.last_version, chunk.clock);
+  if (!is_planted("versions_go_back")) state.last_version = std::max(state.last_version, chunk.clock);
   if (chunk.has_own_clock) state.note_versions_ahead();
   result.applied = true;
   if (chunk.start_over) {

@@ -6,6 +6,7 @@
 
 #include "api/keyspace.h"
 #include "api/limits.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "kv/draft.h"
 #include "kv/record_format.h"
@@ -247,6 +248,7 @@ void ChangeFeeds::join(Draft& draft, KeyspaceId keyspace, Feed& feed, Version ve
 
 void ChangeFeeds::on_change(Draft& draft, const Change& change) {
   if (change.cause == api::ChangeCause::kMove) return;
+  if (is_planted("feed_skips_expired_keys") && change.cause == api::ChangeCause::kExpiry) return;
   for_each_feed(change.encoded_key, [&](Feeds::value_type& feed) { add_change(draft, feed, change); });
 }
 

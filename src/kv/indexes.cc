@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "api/command_scope.h"
+#include "base/planted.h"
 #include "base/probe.h"
 
 namespace flux::kv {
@@ -105,11 +106,12 @@ void Indexes::on_change(Draft&, const Change& change) {
     const auto has_type = [&](const Record* record) { return record != nullptr && index::has_type_of(index, *record); };
     return (has_type(change.record) || has_type(change.old)) && index.covers(change.encoded_key);
   };
+  if (is_planted("index_keeps_deleted_keys") && change.record == nullptr) return;
   if (std::ranges::any_of(states_, is_concerned)) changed_.emplace(change.encoded_key);
 }
 
 void Indexes::on_clear(Draft&, std::string_view low, std::string_view high, Version) {
-  cleared_.push_back({std::string(low), std::string(high)});
+  if (!is_planted("index_ignores_flushes")) cleared_.push_back({std::string(low), std::string(high)});
 }
 
 void Indexes::end_request(Draft& draft) {

@@ -7,6 +7,7 @@
 #include "api/errors.h"
 #include "api/request_codec.h"
 #include "base/codec.h"
+#include "base/planted.h"
 #include "base/probe.h"
 
 namespace flux::kv {
@@ -119,7 +120,7 @@ Result<Sessions::Verdict> Sessions::look_up(Draft& draft, const api::SessionRef&
                           fmt::format("sequence {} is older than the replies that the session keeps", ref.sequence));
     return Verdict::kAnswered;
   }
-  if (!session.kept.contains(ref.sequence)) return Verdict::kRun;
+  if (!session.kept.contains(ref.sequence) || is_planted("session_forgets_replies")) return Verdict::kRun;
   FLUX_PROBE("a repeated request gets its first reply");
   FLUX_TRY(const std::optional<std::string> kept, draft.get_raw(Family::kSession, reply_key(ref.client, ref.sequence)));
   if (!kept) return Status(ErrorCode::kCorruption, "a kept session reply is missing");

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/codec.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "kv/draft.h"
 
@@ -304,7 +305,7 @@ void Shards::on_part_change(Draft& draft, const PartChange& change) {
 
 void Shards::log_change(Draft& draft, std::string_view encoded_key, const MigrationLogRecord& record, Version version) {
   const ShardInfo* const found = at(encoded_key);
-  if (found == nullptr || !found->migration_log) return;
+  if (found == nullptr || !found->migration_log || is_planted("change_not_fed")) return;
   ShardInfo& info = table_[static_cast<size_t>(found - table_.data())];
   if (info.migration_log->length >= migration_log_records_max_) {
     FLUX_PROBE("a migration log is full, and its readers must start over");

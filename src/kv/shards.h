@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "api/limits.h"
+#include "base/planted.h"
 #include "engine/engine.h"
 #include "kv/change_sink.h"
 #include "kv/shard_command.h"
@@ -63,7 +64,10 @@ struct ShardInfo {
   std::optional<MigrationLog> migration_log;  // open while a step of a plan copies the shard away
   uint64_t operations = 0;                    // reads and writes of its keys since load(); not replicated
 
-  bool served() const { return state == ShardState::kServing || state == ShardState::kGcing; }
+  bool served() const {
+    return state == ShardState::kServing || state == ShardState::kGcing ||
+           (is_planted("frozen_shard_serves") && state == ShardState::kBePulling);
+  }
   static void fields(auto& self, auto& io) {
     io(self.state, self.start, self.end, self.since, or_none(self.peer, kNoGroup), self.plan, self.step, self.cursor,
        self.migration_log);

@@ -5,6 +5,7 @@
 
 #include "api/dropped_keyspace.h"
 #include "base/fields.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "client/split.h"
 
@@ -29,6 +30,7 @@ void merge(api::ReadReply& all, std::vector<api::Position>& positions, const api
 }
 
 bool is_unchanged(const api::Item& first, const api::Item& second) {
+  if (is_planted("mget_is_not_checked")) return true;
   return first.found == second.found && (!first.found || first.version == second.version);
 }
 

@@ -429,6 +429,7 @@ Status PeerServer::on_snapshot_open(const Connection& connection, const net::Fra
   if (offset.ok() && shared_.options.engine == EngineKind::kRocksDb) {
     const Result<uint64_t> free = shared_.world.fs.free_bytes(shared_.options.data_dir);
     if (free.ok() && *free / 2 + *offset / 2 < open.bytes) {
+      FLUX_PROBE("the tables of a snapshot would not fit");
       offset = Status(
           ErrorCode::kNoSpace,
           fmt::format("a snapshot of {} bytes and its tables do not fit into the {} free bytes", open.bytes, *free));

@@ -5,6 +5,8 @@
 #include <map>
 #include <memory>
 
+#include "base/planted.h"
+
 namespace flux::node {
 namespace {
 
@@ -35,7 +37,7 @@ bool counts_for_commits(const Replica& replica) {
 void ask_replicas(Worker& worker, const std::shared_ptr<Collection>& all) {
   std::vector<Replica*> asked;
   for (const auto& [group, replica] : worker.replicas()) {
-    if (counts_for_commits(*replica)) asked.push_back(replica.get());
+    if (counts_for_commits(*replica) && !is_planted("ready_before_caught_up")) asked.push_back(replica.get());
   }
   // A loop runs what one thread posts in order, so this comes before the answers.
   all->home.post([all, count = asked.size()] { all->awaited += count, all->take_one(); });

@@ -48,6 +48,7 @@ std::vector<WaitingWrite> RemoteWrites::take_unsent() {
   std::vector<WaitingWrite> taken;
   // A write that has come back stays while later ones are out. They may come back too, and would be sent before it.
   auto next = sent_.empty() ? unsent_.begin() : unsent_.upper_bound(sent_.rbegin()->first);
+  if (next != unsent_.begin()) FLUX_PROBE("a write that has come back waits for later ones");
   while (next != unsent_.end()) taken.push_back(take(unsent_, next++));
   return taken;
 }

@@ -313,7 +313,10 @@ void Router::route(WaitingWrite write, Map map) {
   if (routes().empty()) return reroute(std::move(write));
   if (decoded_.is_run) return write.waiter.done({.status = {ErrorCode::kWrongShard, "the keys of a run have parted"}});
   // A recovery has begun while the write waited. Nothing is coordinated now, and the write must not be split instead.
-  if (worker_.is_closed() && !worker_.cluster_state()->upkeep->restore) return reroute(std::move(write));
+  if (worker_.is_closed() && !worker_.cluster_state()->upkeep->restore) {
+    FLUX_PROBE("a waiting write of several groups meets a recovery");
+    return reroute(std::move(write));
+  }
   if (must_coordinate(request, level_of(write.waiter))) return coordinate(std::move(write));
   if (map != Map::kNewest && flushes_all(request.commands)) return route_by_newest_map(std::move(write));
   scatter(request, std::move(write.waiter));
@@ -603,6 +606,7 @@ void Router::pull_shard(GroupId source, const kv::ExportRequest& request, Reconc
   }
   const NodeId target = choose_peer(upkeep_cache_, source);
   if (target == kNobody) {
+    FLUX_PROBE("a shard is pulled from another worker");
     const auto pull = [&limits = worker_.options().limits, request](Replica& replica, auto finish) {
       export_shard(replica, limits, request, std::move(finish));
     };
@@ -644,6 +648,7 @@ void Router::ask_to_leave(GroupId group, MayLeave done) {
                    if (status.ok()) term = decoder.id<Term>();
                    if (status.ok()) status = decoder.finish("the answer to a request to leave");
                  }
+                 if (status.code() == ErrorCode::kNotLeader) FLUX_PROBE("a request to leave reaches a follower");
                  // A leader that refuses has answered, too.
                  upkeep_cache_.answered(group, target, status.ok() || status.code() == ErrorCode::kPrecondition);
                  if (!status.ok()) return done(std::move(status));

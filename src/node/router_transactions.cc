@@ -5,6 +5,7 @@
 #include "api/elements.h"
 #include "api/limits.h"
 #include "base/crc32c.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "client/split.h"
 #include "node/router.h"
@@ -97,8 +98,8 @@ bool Router::is_open_ended(const api::WriteRequest& request) {
 
 bool Router::write_coordinated(const api::WriteRequest& request, GroupId single, Ordering ordering,
                                api::WriteDone& done) {
-  const bool keeps_order =
-      ordering != Ordering::kNone && lanes_.might_pass(request.lane, single) && may_coordinate(request);
+  const bool keeps_order = !is_planted("ordered_is_atomic") && ordering != Ordering::kNone &&
+                           lanes_.might_pass(request.lane, single) && may_coordinate(request);
   if (!keeps_order && (single != kNoGroup || !must_coordinate(request, level_of(request.cross_group)))) return false;
   WaitingWrite write{.waiter = {.deadline = new_deadline(request.deadline), .way = WriteWaiter::Way::kCoordinated}};
   if (Status status = api::append_request(write.request, request); !status.ok()) {

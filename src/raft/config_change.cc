@@ -1,5 +1,6 @@
 // Membership changes (dissertation, chapter 4). A membership takes effect when it is appended. Only one change runs at
 // a time, and a change of more than one voter goes through a joint membership.
+#include "base/planted.h"
 #include "base/probe.h"
 #include "raft/core.h"
 
@@ -54,7 +55,8 @@ Status Core::config_change_allowed(bool is_forced) const {
   // A leader that has not committed in its own term cannot know whether an older change is still under way, and the
   // majorities of two unfinished changes need not overlap.
   if (commit_ < term_start_) return {ErrorCode::kPrecondition, "the leader has not committed in its term yet"};
-  if (membership_index() > commit_) return {ErrorCode::kPrecondition, "another membership change is not committed"};
+  if (membership_index() > commit_ && !is_planted("two_changes_at_once"))
+    return {ErrorCode::kPrecondition, "another membership change is not committed"};
   if (membership().is_changing()) return {ErrorCode::kPrecondition, "a joint membership change is under way"};
   return {};
 }

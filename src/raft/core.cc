@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/overloaded.h"
+#include "base/planted.h"
 #include "raft/invariants.h"
 
 namespace flux::raft {
@@ -172,8 +173,9 @@ void Core::send(NodeId to, MessageBody body, Durable needs) { send_in_term(to, t
 // All messages leave through here. Each one is held back until what it promises is durable. Every message tells our
 // term, so that term must survive a crash. An accepted append promises the log as well.
 void Core::send_in_term(NodeId to, Term term, MessageBody body, Durable needs) {
-  bool durable = durable_hard_state_ == hard_state();
-  if (needs == Durable::kLog) durable = durable && std::get<AppendResult>(body).index <= log_.persisted();
+  bool durable = durable_hard_state_ == hard_state() || is_planted("said_before_durable");
+  if (needs == Durable::kLog && !is_planted("append_ack_before_durable"))
+    durable = durable && std::get<AppendResult>(body).index <= log_.persisted();
   Message message{.from = id(), .to = to, .term = term, .body = std::move(body)};
   (durable ? out_.send_now : out_.send_after_persist).push_back(std::move(message));
 }

@@ -1,5 +1,6 @@
 // The follower's side of replication (paper, section 5.3; Figure 2, AppendEntries).
 #include "base/overloaded.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "raft/core.h"
 
@@ -78,7 +79,7 @@ void Core::on_message(const Message& message, Append& append) {
     if (!log_.contains(prev)) return drop(message, "contradicts a committed entry");
   }
 
-  if (!log_.contains(prev)) {
+  if (!log_.contains(prev) && !(is_planted("conflict_not_cut") && prev.index <= log_.last().index)) {
     result.hint = log_.newest(prev.index, prev.term);
     const std::optional<Term> ours = log_.term_at(prev.index);
     if (ours) {

@@ -1,11 +1,14 @@
 // Votes and pre-votes (paper, sections 5.2 and 5.4.1; dissertation, section 9.6).
 #include "raft/core.h"
 
+#include "base/planted.h"
+
 namespace flux::raft {
 namespace {
 
 // Paper, section 5.4.1: the later last term wins; with equal terms the longer log.
 bool up_to_date(EntryId candidate, EntryId ours) {
+  if (is_planted("votes_for_shorter_logs") && candidate.term == ours.term) return true;
   if (candidate.term != ours.term) return candidate.term > ours.term;
   return candidate.index >= ours.index;
 }
@@ -33,7 +36,7 @@ void Core::on_message(const Message& message, const Vote& vote) {
   }
 
   const bool free = vote_ == message.from || (vote_ == kNobody && leader_ == kNobody);
-  const bool granted = current && free;
+  const bool granted = current && (free || is_planted("votes_twice"));
   trace("vote from {} t{} last={}, ours {}, voted {} -> {}", message.from, message.term, vote.last, ours, vote_,
         granted ? "grant" : "reject");
   if (granted) {

@@ -5,6 +5,7 @@
 // before a round starts share it. Once a quorum has answered, no other leader can have committed anything before it.
 #include <algorithm>
 
+#include "base/planted.h"
 #include "base/probe.h"
 #include "raft/core.h"
 #include "raft/quorum.h"
@@ -125,7 +126,7 @@ uint64_t Core::quorum_round() const {
 }
 
 void Core::confirm_reads() {
-  const uint64_t confirmed = quorum_round();
+  const uint64_t confirmed = is_planted("read_without_quorum") ? round_ : quorum_round();
   while (rounds_.size() > 1 && rounds_[1].number <= confirmed) rounds_.pop_front();
   if (is_fenced(now_)) return;
   while (!reads_confirming_.empty() && reads_confirming_.front().round <= confirmed) {
@@ -207,6 +208,7 @@ MonoTime Core::next_read_deadline() const {
 // A voter that has answered a round does not help to elect another leader for election_timeout_min, by its own clock.
 // The lease is shorter, because our clock may be slow and the voter's fast, each by the declared drift.
 Micros Core::lease_length() const {
+  if (is_planted("lease_too_long")) return options_.election_timeout_max;
   const int64_t drift = options_.clock_drift_ppm_max;
   return Micros(options_.election_timeout_min.count() * (1'000'000 - drift) / (1'000'000 + drift));
 }

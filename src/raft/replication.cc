@@ -1,6 +1,7 @@
 // The leader's side of replication: proposals, appends, heartbeats and commit (paper, sections 5.3 and 5.4).
 #include <utility>
 
+#include "base/planted.h"
 #include "base/probe.h"
 #include "raft/core.h"
 #include "raft/quorum.h"
@@ -150,7 +151,7 @@ void Core::maybe_commit() {
   const Index held = quorum::decided_value(
       config, [&](NodeId node) { return node == id() ? log_.persisted() : progress_.at(node).match; });
   if (held <= commit_ || (config.is_bound() && is_fenced(now_))) return;
-  if (log_.term_at(held) != term_) {
+  if (log_.term_at(held) != term_ && !is_planted("commits_older_terms")) {
     FLUX_PROBE("a quorum holds an entry of an older term");
     return;
   }

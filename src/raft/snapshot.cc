@@ -1,4 +1,5 @@
 // Snapshots. The drivers stream the state. The core decides which peers need it and what it means for the log.
+#include "base/planted.h"
 #include "base/probe.h"
 #include "raft/core.h"
 
@@ -40,8 +41,10 @@ void Core::on_snapshot_persisted(const SnapshotMeta& meta) {
   trace("snapshot {} is installed", meta.last);
   FLUX_PROBE("a snapshot takes the place of the log");
   log_.restore(meta.last);
+  const bool keeps_members = is_planted("snapshot_without_membership") && !membership().voters.empty();
+  Membership members = keeps_members ? membership() : meta.membership;
   configs_.clear();
-  configs_.emplace_back(meta.last.index, meta.membership);
+  configs_.emplace_back(meta.last.index, std::move(members));
   commit_ = handed_ = applied_ = meta.last.index;
   reset_election_timer();
   if (leader_ == kNobody) return;

@@ -278,6 +278,7 @@ void BlockingCall::on_result(Outcome outcome) {
   const bool may_retry =
       has_waited_ && !is_late_ && api::is_outage(outcome.status.code()) && !is_indeterminate(outcome.status.code());
   if (may_retry && !unblocked_ && !has_hung_up_) {
+    FLUX_PROBE("a waiter's pop is refused");
     // The element is still there, so the next offer would come at once, and so might the next refusal.
     state_ = State::kAsking;
     step_ = Step::kWait;

@@ -152,6 +152,11 @@ def tsan():
             *built_and_run("tsan", lambda name: name.removeprefix("unit.") in THREADED)]
 
 
+def planted_bugs():
+    built = build("planted", "fluxsim")
+    return [built, Job("simulation", "planted", ["./x", "sim", "--planted"], BATCH, (built,), is_alone=True)]
+
+
 def is_core(test):
     return test.removeprefix("unit.") in CORE
 
@@ -177,7 +182,7 @@ def asan_of_simulated_clusters():
 
 # The usage text of ./test lists them, too.
 SLICES = {"1": installation_and_comparison, "2": tsan, "3": asan_of_core, "4": asan_of_doors_and_tools,
-          "5": asan_of_simulated_clusters, "6": seeds_and_large_data}
+          "5": asan_of_simulated_clusters, "6": seeds_and_large_data, "7": planted_bugs}
 
 
 def deep():

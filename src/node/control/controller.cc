@@ -4,6 +4,7 @@
 
 #include "api/request_codec.h"
 #include "base/log.h"
+#include "base/planted.h"
 #include "base/portion.h"
 #include "base/probe.h"
 #include "ctrl/placement.h"
@@ -215,7 +216,7 @@ void Controller::lead() {
                           "Restore the data directories from a copy"});
   }
   if (!changing_) change_members();
-  if (!changing_) move_to_preferred_region();
+  if (!changing_ && !is_planted("controller_ignores_regions")) move_to_preferred_region();
   if (submitting_ || replica_.core().lacks_standbys(loop_.now())) return;
   std::optional<ctrl::CommandBody> body = next_command();
   if (!body) return;

@@ -6,6 +6,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "base/planted.h"
 #include "base/portion.h"
 #include "base/probe.h"
 #include "node/control/standby_changes.h"
@@ -202,7 +203,9 @@ void ShardMover::reconcile_shard(const kv::ShardInfo& shard) {
     case kv::ShardState::kBePulling: {
       // The destination settles only after the release, so a failover has lost that.
       const auto& progress = host_.cluster_state()->progress;
-      if (!progress.contains(shard.peer) || progress.at(shard.peer).settled < shard.since) return;
+      if (!progress.contains(shard.peer) ||
+          (progress.at(shard.peer).settled < shard.since && !is_planted("shard_let_go_too_early")))
+        return;
       return propose(shard.shard, kv::Release{.shard = shard.shard, .num = shard.since}, kRetryMost);
     }
   }

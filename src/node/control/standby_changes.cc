@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "api/errors.h"
+#include "base/probe.h"
 
 namespace flux::node {
 namespace {
@@ -61,8 +62,11 @@ std::vector<raft::ConfigStep> learner_steps(const raft::Membership& membership, 
   // A switchover may have chosen a learner that was about to leave, and waits for it.
   for (const ctrl::Action& action : cluster_state.actions) {
     const auto* over = std::get_if<ctrl::SwitchOver>(&action);
-    if (over != nullptr && over->exchange.group == group)
-      copies.insert(over->exchange.voters.begin(), over->exchange.voters.end());
+    if (over == nullptr || over->exchange.group != group) continue;
+    for (const NodeId node : over->exchange.voters) {
+      if (copies.insert(node).second && !membership.is_voter(node))
+        FLUX_PROBE("a switchover keeps a learner that was to leave");
+    }
   }
   for (const NodeId node : copies) {
     if (!membership.contains(node)) steps.push_back({.kind = StepKind::kAddLearner, .node = node});
@@ -120,6 +124,7 @@ bool add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, co
     report.reason = fmt::format("node {} has not caught up; see 'fluxctl replication status'", *behind);
     if (!action.is_due) report.phase = ctrl::StepPhase::kCopying;
   } else if (lacks_standby) {
+    FLUX_PROBE("a switchover would take the last standby");
     report.reason = "the mode needs another standby; start one, or run 'fluxctl replication mode async --force'";
   } else if (action.is_due) {
     work.change = exchange;

@@ -7,6 +7,7 @@
 #include "api/elements.h"
 #include "api/errors.h"
 #include "api/limits.h"
+#include "base/planted.h"
 #include "base/portion.h"
 #include "base/probe.h"
 
@@ -442,7 +443,7 @@ bool Coordinator::is_aborted(const kv::Push& push) {
   TxnBatch* const batch = find(id.number);
   if (batch == nullptr || batch->id() != id || batch->phase == Phase::kPausing) return true;
   // A batch that has all its locks waits for nobody.
-  if (!push.wounds || batch->phase != Phase::kLocking) return false;
+  if (!push.wounds || (batch->phase != Phase::kLocking && !is_planted("wound_after_decide"))) return false;
   FLUX_PROBE("an older request wounds a batch");
   ++counts_.wounds;
   restart(*batch);

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/limits.h"
+#include "base/planted.h"
 #include "base/portion.h"
 #include "base/probe.h"
 #include "node/replica/work_clock.h"
@@ -227,7 +228,8 @@ void ReadPath::answer() {
   while (replica_.running()) {
     // Many large values: let others send these before more are copied.
     if (served_bytes_ >= api::kReadBytesMax) return replica_.wake();
-    queue_.take_ready(state_machine_.applied().index, ready_reads_);
+    queue_.take_ready(is_planted("read_before_applied") ? core().last_index() : state_machine_.applied().index,
+                      ready_reads_);
     if (ready_reads_.empty()) return;
     if (replica_.facts.is_recovering && !replica_.is_control() && refuse_in_recovery(ready_reads_)) continue;
     if (ready_reads_.size() > 1 && !has_locks && serve_together(ready_reads_)) continue;
@@ -347,6 +349,7 @@ bool ReadPath::goes_another_way(WaitingRead& read, const kv::ReadOutcome& outcom
 bool ReadPath::refuse_in_recovery(std::vector<WaitingRead>& reads) {
   std::erase_if(reads, [this](WaitingRead& read) {
     if (std::holds_alternative<api::CountRequest>(read.view(read_keys_).what)) return false;
+    FLUX_PROBE("a waiting read meets a recovery");
     read.slot.free();
     return read.done({.status = {ErrorCode::kUnavailable, "a recovery has begun"}}), true;
   });

@@ -3,6 +3,8 @@
 
 #include "node/replica/read_path.h"
 
+#include "base/planted.h"
+
 namespace flux::node {
 namespace {
 
@@ -27,7 +29,8 @@ CopyCount count_copies(const raft::Core& leader, std::span<const raft::PeerStatu
   CopyCount count;
   size_t on_standbys = 0;
   for (const raft::PeerStatus& peer : peers) {
-    if (peer.match < index || (index == Index() && !peer.recently_active)) continue;
+    if ((peer.match < index && !is_planted("wait_counts_all_peers")) || (index == Index() && !peer.recently_active))
+      continue;
     ++count.copies;
     if (standbys.contains(peer.id)) ++on_standbys;
   }

@@ -2,6 +2,7 @@
 
 #include "api/errors.h"
 #include "base/log.h"
+#include "base/planted.h"
 #include "raft/quorum.h"
 
 namespace flux::node {
@@ -42,7 +43,7 @@ bool ReplicaContext::leads_with_newest_state() const {
 Status ReplicaContext::check_space(bool erases_only) const {
   const bool keeps_leading = leads() && core_->transfer_target() == kNobody;
   if (!keeps_leading || is_control()) return {};
-  FLUX_RETURN_IF_ERROR(host_.admission().check_disk(erases_only));
+  FLUX_RETURN_IF_ERROR(host_.admission().check_disk(erases_only && !is_planted("full_disk_refuses_deletions")));
   if (erases_only || has_quorum_with_space()) return {};
   return {ErrorCode::kNoSpace,
           "no space left on the disk of the log of other nodes, except for a reserve: delete some data"};

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/planted.h"
+
 namespace flux::node {
 namespace {
 
@@ -38,6 +40,7 @@ uint64_t data_bytes_of(std::string_view encoded_key, const kv::Record& record) {
 Status VictimSearch::walk(std::string& place, size_t& steps, Visit visit) {
   engine::Engine& engine = state_machine_.engine();
   const api::KeyRange range = api::keyspace_range(keyspace_);
+  if (is_planted("nothing_is_evicted")) return {};
   const bool by_deadline = api::is_volatile(policy_);
   const auto entries = by_deadline ? engine.iterate(engine::Family::kExpiry, place, {})
                                    : engine.iterate(engine::Family::kData, std::max(place, range.start), range.end);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "api/command_scope.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "types/table.h"
 
@@ -37,7 +38,8 @@ bool WaitGate::lets_pass(const api::WriteRequest& request, const WriteWaiter& wa
   }
   const auto* const lone = request.commands.size() == 1 ? std::get_if<api::Operation>(&request.commands[0]) : nullptr;
   const bool is_plain = request.offer == 0 && (lone == nullptr || !may_be_blocking_pop(*lone));
-  const bool robs = is_plain && std::ranges::any_of(request.commands, removes) && would_rob();
+  const bool robs =
+      !is_planted("pop_robs_waiter") && is_plain && std::ranges::any_of(request.commands, removes) && would_rob();
   const bool should_wait = is_plain ? robs || follows_removal() : waits_.must_follow(request.offer);
   const auto earlier = deferrals_.find(waiter.number);
   const MonoTime until = earlier != deferrals_.end() ? earlier->second.until : now + patience_;

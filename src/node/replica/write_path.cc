@@ -207,6 +207,7 @@ void WritePath::route(WaitingWrite write) {
   }
   // The write has waited since before the recovery. Its position would name the old timeline, and so pass for lost.
   if (replica_.facts.is_recovering && !replica_.is_control()) {
+    FLUX_PROBE("a waiting write meets a recovery");
     return refuse(std::move(write.waiter), {ErrorCode::kUnavailable, "a recovery has begun"});
   }
   const bool wait = must_wait();
@@ -398,7 +399,10 @@ void WritePath::confirm_then_answer(ProposedEntry asked) {
         if (!replica_.running())
           return fail(std::move(asked.waiters), {ErrorCode::kUnavailable, "the replica has stopped"});
         // This refusal comes at once, so another try would only keep the loop busy.
-        if (api::is_no_replicas(read.status)) return fail(std::move(asked.waiters), read.status);
+        if (api::is_no_replicas(read.status)) {
+          FLUX_PROBE("a script that only reads lacks the standbys");
+          return fail(std::move(asked.waiters), read.status);
+        }
         // The leader of a later term may have confirmed the read.
         if (!read.status.ok() || core().term() != term) {
           // All that wait become pending, which sorts them by their arrival.

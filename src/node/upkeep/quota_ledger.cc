@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cmath>
 
+#include "base/planted.h"
+
 namespace flux::node {
 
 double fair_level(std::vector<double> amounts, double limit) {
@@ -38,7 +40,7 @@ void QuotaLedger::divide_space(const Page& page, KeyspaceId id, const QuotaRepor
     const auto found = page.groups.find(group);
     // An older measure may have a shard that another group counts by now.
     if (found == page.groups.end() || found->second.config < known.progress.at(group).changed) continue;
-    if (!part.groups.contains(group)) standing.others += found->second.use;
+    if (!part.groups.contains(group) || is_planted("quota_counts_twice")) standing.others += found->second.use;
     bytes.push_back(static_cast<double>(found->second.use.bytes));
     keys.push_back(static_cast<double>(found->second.use.keys));
   }

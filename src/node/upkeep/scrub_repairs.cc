@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "base/log.h"
+#include "base/probe.h"
 #include "engine/snapshot_file.h"
 
 namespace flux::node::scrub {
@@ -91,7 +92,10 @@ void Repairs::stop(Replica& replica, Index checked) {
     });
   }
   const std::optional<raft::SnapshotMeta> present = replica.snapshot_meta();
-  if (!present) return forget(replica.id());  // the next advance() begins anew
+  if (!present) {
+    FLUX_PROBE("a repair meets the installation of a snapshot");
+    return forget(replica.id());  // the next advance() begins anew
+  }
   // A replica that has stopped cuts its log no more, so the log continues every state from its last snapshot on.
   *find(replica.id()) = {.stage = Stage::kStopped,
                          .index_min = std::max(checked, replica.log().last_snapshot().index),
@@ -127,6 +131,7 @@ void Repairs::resume_if_needed(Replica& replica) {
       replica.log().has_unsynced_records(parts_.shared.persister.durable()))
     return;
   if (!replica.restart(*progress->membership).ok()) return;
+  FLUX_PROBE("a replica that awaits its repair takes part again");
   log::warn("group {}: the source of the repair needs a leader to catch up -> taking part until there is one",
             replica.id());
   forget(replica.id());

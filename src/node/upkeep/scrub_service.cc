@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/overloaded.h"
+#include "base/probe.h"
 #include "node/upkeep/parts.h"
 #include "node/upkeep/scrub_checks.h"
 #include "node/upkeep/scrub_repairs.h"
@@ -203,11 +204,16 @@ class Service final : public UpkeepService {
     parts_.controller.catch_up([this, group, &task](const Status& status) {
       if (!must_repair(group)) return void(tasks_.erase(group));
       // A recovery counts on each survivor that it has found.
+      if (status.ok() && parts_.home().is_closed()) FLUX_PROBE("a repair waits for a recovery");
       if (!status.ok() || parts_.home().is_closed()) return pause(task);
       // The operator's decision may need this node's vote.
       if (group == kControlGroup && awaits_operator(group)) return pause(task);
       const ctrl::Group* const known = cluster().config->group(group);
-      if (is_last_voter_without_source(group)) return resume(group, known->born), pause(task);
+      if (is_last_voter_without_source(group)) {
+        FLUX_PROBE("a last voter has no source for its repair");
+        resume(group, known->born);
+        return pause(task);
+      }
       task = {.stage = Task::Stage::kRepairing,
               .is_waiting = true,
               .born = known != nullptr ? known->born : ConfigNum(),

@@ -1,5 +1,6 @@
 #include "server/etcd/joiner.h"
 
+#include "base/planted.h"
 #include "base/probe.h"
 
 namespace flux::server::etcd {
@@ -24,7 +25,8 @@ void send_joined(Link& link, const std::vector<store::Get>& gets, const Terms& t
 void send_joined(Link& link, std::vector<store::Put> puts, const Terms& terms, auto waiting) {
   link.ask(store::Puts{std::move(puts)}, terms,
            [waiting = std::move(waiting)](Outcome outcome, store::Nothing&) mutable {
-             if (outcome.ok()) outcome.head.revision -= std::ssize(waiting);
+             if (outcome.ok())
+               outcome.head.revision -= is_planted("etcd_puts_share_a_revision") ? 1 : std::ssize(waiting);
              for (auto& done : waiting) {
                store::StepResult result{.revision = outcome.ok() ? ++outcome.head.revision : 0};
                done(outcome, result);

@@ -2,9 +2,12 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "env/testing/fake_net.h"
 #include "server/access/edit.h"
 #include "server/resp/door.h"
+#include "server/resp/scripts/script_engine.h"
+#include "server/script_call.h"
 #include "server/testing/fake_keys.h"
 #include "server/testing/fake_users.h"
 
@@ -126,6 +129,39 @@ TEST_F(UsersTest, acl_changes_and_shows_users) {
             "$8\r\nchannels\r\n$0\r\n\r\n");
   EXPECT_EQ(ask("ACL DRYRUN bob GET app:1\r\nACL DRYRUN bob GET c\r\nACL DELUSER bob nobody\r\nACL GETUSER bob\r\n"),
             "+OK\r\n$50\r\nThis user has no permissions to access the 'c' key\r\n:1\r\n$-1\r\n");
+}
+
+// What a node knows before it has heard from the controller.
+struct NoUsersYet final : api::UserSource {
+  uint64_t version() const override { return 0; }
+  bool is_joining() const override { return true; }
+  std::shared_ptr<const api::Users> users() const override {
+    api::Users closed;
+    closed.records[std::string(api::kDefaultUser)].rules = api::kClosedRules;
+    return std::make_shared<const api::Users>(std::move(closed));
+  }
+};
+
+struct NoKeys final : api::ScriptStore {
+  api::WriteReply run(std::span<const api::Command>) override { return {.results = {{}}}; }
+  Status for_each_key(std::string_view, absl::FunctionRef<bool(std::string_view)>) override { return {}; }
+  void abort(std::string_view) override {}
+  api::KeyspaceRef keyspace() const override { return {}; }
+  std::optional<api::KeyspaceRef> find_keyspace(std::string_view) override { return std::nullopt; }
+  WallMillis wall_now() const override { return WallMillis(1); }
+  bool is_out_of_memory() const override { return false; }
+  bool must_stop() override { return false; }
+};
+
+TEST_F(UsersTest, a_leader_that_knows_no_users_yet_lets_a_script_come_again) {
+  const flux::testing::ExpectProbe reached("a script meets a leader that knows no users");
+  NoUsersYet nobody;
+  access::Access closed(nobody, hashing);
+  const std::string bytes = write_fields(ScriptRequest{.sha = "", .text = "return redis.pcall('set', 'k', 'v')"});
+  NoKeys store;
+  api::CommandResult result;
+  const Status status = make_script_engine(&closed)->run({.user = api::kDefaultUser, .bytes = bytes}, store, result);
+  EXPECT_EQ(status.code(), ErrorCode::kUnavailable);
 }
 
 }  // namespace

@@ -13,6 +13,7 @@
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "base/counter.h"
+#include "base/probe.h"
 #include "net/peer_acceptor.h"
 #include "net/wire.h"
 #include "server/access/judge.h"
@@ -405,6 +406,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
       return range->start == all.start && range->end == all.end;
     };
     if (status.ok() && !std::ranges::all_of(here.request.commands, is_allowed)) {
+      if (lacks_keyspace) FLUX_PROBE("a transaction names a keyspace that its node lacks");
       status = lacks_keyspace ? Status(ErrorCode::kUnavailable, "this node does not know a keyspace of the request")
                               : invalid_argument("the request has a command that is not for clients");
     }

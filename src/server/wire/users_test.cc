@@ -3,6 +3,7 @@
 
 #include "api/read_codec.h"
 #include "api/request_codec.h"
+#include "base/testing/expect_probe.h"
 #include "env/testing/fake_net.h"
 #include "net/peer_link.h"
 #include "net/testing/frames.h"
@@ -330,6 +331,18 @@ TEST_F(WireUsersTest, a_node_that_joins_takes_no_connection) {
     loop.settle();
     EXPECT_EQ(wire->take().find("does not know the users yet") != std::string::npos, joins);
   }
+}
+
+TEST_F(WireUsersTest, a_keyspace_that_the_node_does_not_know_yet_is_worth_another_try) {
+  const flux::testing::ExpectProbe reached("a transaction names a keyspace that its node lacks");
+  const api::KeyspaceRef orders{.id = KeyspaceId(9)};
+  const api::Command commands[] = {api::UseKeyspace{.name = "orders", .keyspace = orders},
+                                   api::Put{.key = "a", .value = "v"}};
+  std::string body;
+  ASSERT_TRUE(api::append_request(body, {.commands = commands}).ok());
+  api::WriteReply reply;
+  ASSERT_TRUE(api::decode_results(ask(WireMessage::kWrite, body), reply).ok());
+  EXPECT_EQ(reply.status.code(), ErrorCode::kUnavailable);
 }
 
 }  // namespace

@@ -1,6 +1,7 @@
 // The rows of an etcd store.
 #include <deque>
 
+#include "base/planted.h"
 #include "base/portion.h"
 #include "types/etcd/transaction.h"
 #include "types/row.h"
@@ -156,7 +157,7 @@ class Run {
   }
 
   Refusal run(const Tick& tick, Nothing&) {
-    const bool advances = tick.seen == head().tick && tick.steps > 0;
+    const bool advances = (tick.seen == head().tick || is_planted("etcd_ticks_count_twice")) && tick.steps > 0;
     if ((!advances && !head().has_backlog()) || !keys_.type(0)) return Refusal::kNone;
     if (advances) {
       head().tick += head().leases > 0 ? uint64_t{1} : tick.steps;

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "base/fields.h"
+#include "base/planted.h"
 
 namespace flux::types::etcd {
 
@@ -115,7 +116,9 @@ struct Head {
   // Whether a tick has left work for the next one.
   bool has_backlog() const { return has_history_to_free() || (leases > 0 && swept < tick); }
   // Whether clients may have seen a higher revision than this store has.
-  bool must_jump(uint64_t present_timeline) const { return !import && (is_loaded || timeline < present_timeline); }
+  bool must_jump(uint64_t present_timeline) const {
+    return !import && (is_loaded || (timeline < present_timeline && !is_planted("etcd_revision_goes_back")));
+  }
   static void fields(auto& self, auto& io) {
     io(self.revision, self.compacted, self.horizon, self.free_next, self.free_passed, self.tick, self.swept, self.keys,
        self.events, self.leases, self.bytes, self.rules, self.timeline, self.is_loaded, self.import);

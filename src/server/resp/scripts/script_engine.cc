@@ -10,6 +10,7 @@
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "base/glob.h"
+#include "base/probe.h"
 #include "base/text.h"
 #include "lua/interpreter.h"
 #include "lua/script_calls.h"
@@ -273,6 +274,7 @@ class LuaEngine final : public api::ScriptEngine {
     const access::UserTable* const users = newest_users();
     // A node that has just joined lets in nobody. The script would take that for the answers of its commands.
     if (users != nullptr && users->revision() == 0 && !users->find(api::kDefaultUser)->rules().on) {
+      FLUX_PROBE("a script meets a leader that knows no users");
       return {ErrorCode::kUnavailable, "the leader has just joined the cluster, and does not know its users yet"};
     }
     const access::AccountPtr account = users != nullptr ? users->find(script.user) : access::open_account();

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/planted.h"
+
 namespace flux::server::resp {
 namespace {
 
@@ -110,6 +112,7 @@ void TrackedKeyspace::make_room() {
 // --- Invalidation ----------------------------------------------------------------------------------------------------
 
 void TrackedKeyspace::invalidate(Table::iterator entry, Version version) {
+  if (is_planted("no_invalidation")) return;
   const KeyTracker::Change change{.key = entry->first, .version = version};
   Table::mapped_type kept;
   for (const MemberId id : entry->second) {

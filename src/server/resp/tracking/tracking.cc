@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/limits.h"
+#include "base/probe.h"
 #include "server/resp/transactions/transaction.h"
 
 namespace flux::server::resp {
@@ -184,7 +185,8 @@ void Tracking::await_invalidations() {
 void Tracking::on_caught_up() {
   if (--catching_up_ != 0) return;
   deciding_write_ = own_writes_.last_deciding();
-  if (!deciding_write_) follow_waiting();
+  if (!deciding_write_) return follow_waiting();
+  FLUX_PROBE("a message waits for the end of its client's own write");
 }
 
 void Tracking::follow_waiting() {

@@ -1,5 +1,6 @@
 // Goal: no invalidation is lost or comes too early, however the feed and the replies interleave.
 #include "server/resp/tracking/tracking.h"
+#include "base/testing/expect_probe.h"
 
 #include <gtest/gtest.h>
 
@@ -37,12 +38,19 @@ class TrackingClient final : public TrackingConnection, public api::FeedService 
     const std::string encoded = api::encoded_key({}, key);
     give({.changes = {api::Change{.version = Version(9), .key = encoded}}});
   }
+  // A message for the client has come. The feed has nothing more.
+  void begin_message() {
+    tracking_.await_invalidations();
+    give({.caught_up = 1});
+    loop_.settle();
+  }
   SentInvalidations take_sent() { return std::exchange(sent_, {}); }
 
  private:
   struct Stream final : api::FeedStream {
     explicit Stream(api::TakeBatch& place) : waiting(place) {}
     void next(api::TakeBatch done) override { waiting = std::move(done); }
+    uint64_t catch_up() override { return 1; }
     api::TakeBatch& waiting;
   };
 
@@ -58,6 +66,7 @@ class TrackingClient final : public TrackingConnection, public api::FeedService 
   bool may_read(std::string_view) override { return true; }
   bool has_replied(uint64_t slot) const override { return slot < replies_; }
   void send_invalidation(Invalidation message) override { sent_.push_back(std::move(message.keys)); }
+  void release_messages() override { sent_.push_back({"the message"}); }
 
   env::testing::FakeLoop loop_;
   api::TakeBatch take_batch_;
@@ -122,6 +131,18 @@ TEST(TrackingTest, a_foreign_change_is_told_after_an_own_write_that_changed_noth
   tracked.give_change_of("k");
   tracked.send_next_reply();
   EXPECT_EQ(tracked.take_sent(), SentInvalidations(1, std::vector<std::string>{"k"}));
+}
+
+TEST(TrackingTest, a_message_follows_the_invalidation_of_a_key_that_the_client_is_writing) {
+  const flux::testing::ExpectProbe reached("a message waits for the end of its client's own write");
+  TrackingClient tracked;
+  tracked.request({"get", "k"});
+  tracked.send_next_reply();
+  tracked.request({"setnx", "k", "v"});
+  tracked.give_change_of("k");
+  tracked.begin_message();
+  tracked.send_next_reply();
+  EXPECT_EQ(tracked.take_sent(), (SentInvalidations{{"k"}, {"the message"}}));
 }
 
 }  // namespace

@@ -9,6 +9,7 @@
 #include "api/errors.h"
 #include "api/limits.h"
 #include "api/request_codec.h"
+#include "base/planted.h"
 #include "commands/program.h"
 #include "lua/interpreter.h"
 #include "server/audited_requests.h"
@@ -385,7 +386,8 @@ void queue_command(Session& session, Arguments arguments) {
   const Command& command = session.command();
   Status status = transaction.is_aborted ? Status() : check_room_of(session, 1, arguments);
   const ProcessControl& process = session.context().controls.process;
-  if (status.ok() && process.check_memory && command.may_add_data()) status = process.check_memory();
+  if (status.ok() && process.check_memory && (command.may_add_data() || is_planted("full_node_refuses_removals")))
+    status = process.check_memory();
   if (command.in_multi == InMulti::kForbidden) {
     status = invalid_argument("Command not allowed inside a transaction");
   }
