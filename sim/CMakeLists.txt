@@ -18,7 +18,8 @@ add_library(flux_trial STATIC
   actors/command_source.cc actors/deadline_client.cc actors/examiner.cc actors/gateway.cc actors/hoarder.cc
   actors/etcd_clients.cc actors/etcd_connection.cc actors/etcd_record.cc actors/index_clients.cc actors/model.cc actors/pipeliner.cc actors/queue_clients.cc
   actors/receipt_client.cc actors/resp_connection.cc actors/restorer.cc actors/restricted_client.cc actors/roller.cc
-  actors/scrubber.cc actors/site_keepers.cc actors/stopper.cc actors/swapper.cc actors/tenant.cc actors/tracking_client.cc actors/undoer.cc)
+  actors/scrubber.cc actors/site_keepers.cc actors/slow_readers.cc actors/stopper.cc actors/swapper.cc actors/tenant.cc
+  actors/tracking_client.cc actors/undoer.cc)
 flux_build_as(flux_trial test)
 target_compile_options(flux_trial PRIVATE ${FLUX_NO_COVERAGE})
 target_link_libraries(flux_trial PUBLIC flux_sim flux_gateway)

@@ -16,8 +16,8 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
     : access_(node.users(), hashing) {
   using server::resp::Door;
   for (size_t i = 0; i < loops.size(); ++i) {
-    feeds_.push_back(std::make_unique<client::FeedHub>(*loops[i], node.kv(i),
-                                                       std::bind_front(&api::AdminService::groups_of, &node.admin(i))));
+    feeds_.push_back(std::make_unique<client::FeedHub>(
+        *loops[i], node.kv(i), std::bind_front(&api::AdminService::groups_of, &node.admin(i)), budget(8_MiB)));
     services_.push_back({.loop = loops[i],
                          .kv = &node.kv(i),
                          .admin = &node.admin(i),
@@ -31,6 +31,7 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
   env::Network& network = loops[0]->world().network();
   resp_ = Door::open(network, services_,
                      {.listen = address_of(host, Port::kResp),
+                      .waiting_bytes = &waiting_bytes_,
                       .broadcast = std::bind_front(&node::Node::broadcast, &node),
                       .process = {.check_memory = [&node] { return node.check_memory(); }},
                       .sentinel = {.node = node.identity().name},

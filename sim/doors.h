@@ -3,6 +3,8 @@
 
 #include <deque>
 
+#include "base/byte_budget.h"
+#include "base/portion.h"
 #include "node/node.h"
 #include "server/paced_kv.h"
 #include "server/resp/door.h"
@@ -43,8 +45,10 @@ class Doors {
   // Those of the first loop.
   const server::LoopServices& services() const { return services_.front(); }
   server::resp::Door& resp() { return *resp_; }
+  const ByteBudget& waiting_bytes() const { return waiting_bytes_; }
 
  private:
+  ByteBudget waiting_bytes_{budget(256_MiB)};
   server::access::Access access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;
   std::vector<server::LoopServices> services_;

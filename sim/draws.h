@@ -13,6 +13,8 @@ namespace flux::sim {
 struct Draws {
   Features features;
   unsigned portion_halvings = 0;  // base/portion.h
+  unsigned budget_halvings = 0;
+  size_t window_bytes = SIZE_MAX;
   Knobs knobs;
   WorkloadOptions workload;
   TransactionWorkloadOptions transactions;

@@ -18,23 +18,52 @@ constexpr Micros kSilenceMax = Millis(5'000);
 
 }  // namespace
 
-// The part of the watcher that runs in the process of a node.
+// The part of the watcher that runs in the process of a node. It has a reader of its own, or shares that of the doors
+// with a neighbour, who comes and goes. Then both are slow now and then.
 struct FeedWatcher::Guest {
   Guest(FeedWatcher& owner, size_t host, std::optional<Version> after)
-      : watcher(owner),
-        reader(watcher.cluster_.loop(host), watcher.cluster_.node(host).kv(0),
-               [&admin = watcher.cluster_.node(host).admin(0)] { return admin.groups_of({}); },
-               {.keyspace = {}, .after = after, .page_bytes = watcher.rng_.chance(0.5) ? 300u : 100'000u}) {
+      : watcher(owner), loop(watcher.cluster_.loop(host)), hub(*watcher.cluster_.doors(host).services().feeds) {
+    if (after && watcher.rng_.chance(0.5)) {
+      stream = hub.watch({}, after);
+      replace_neighbour();
+    } else {
+      node::Node& node = watcher.cluster_.node(host);
+      const client::FeedReader::Options options{
+          .keyspace = {}, .after = after, .page_bytes = watcher.rng_.chance(0.5) ? 300u : 100'000u};
+      stream = std::make_unique<client::FeedReader>(
+          loop, node.kv(0), [&admin = node.admin(0)] { return admin.groups_of({}); }, options);
+    }
     ask();
   }
+  ~Guest() { lifetime.end(); }
+
   void ask() {
-    reader.next([this](const api::FeedBatch& batch) {
+    stream->next([this](const api::FeedBatch& batch) {
       watcher.take(batch);
-      ask();
+      neighbour != nullptr&& watcher.rng_.chance(0.05) ? later([this] { ask(); }) : ask();
     });
   }
+  void replace_neighbour() {
+    neighbour = hub.watch({}, std::nullopt);
+    ask_as_neighbour();
+  }
+  void ask_as_neighbour() {
+    neighbour->next([this](const api::FeedBatch& batch) {
+      if (!batch.status.ok()) return;
+      watcher.rng_.chance(0.02) ? later([this] { replace_neighbour(); }) : ask_as_neighbour();
+    });
+  }
+  void later(std::function<void()> task) {
+    watcher.world_.at(watcher.world_.now() + Millis(watcher.rng_.between(1, 2'000)), loop,
+                      lifetime.guard(std::move(task)));
+  }
+
   FeedWatcher& watcher;
-  client::FeedReader reader;
+  SimLoop& loop;
+  api::FeedService& hub;
+  std::unique_ptr<api::FeedStream> stream;
+  std::unique_ptr<api::FeedStream> neighbour;
+  Lifetime lifetime;
 };
 
 FeedWatcher::FeedWatcher(World& world, Cluster& cluster, Rng rng) : world_(world), cluster_(cluster), rng_(rng) {}

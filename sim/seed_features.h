@@ -43,12 +43,14 @@ enum class Feature : uint8_t {
   kSlowCommands,
   kQuotas,
   kEtcd,
+  kSmallBudgets,
 };
 inline constexpr auto kFeatureNames = std::to_array<std::string_view>(
-    {"workers",  "groups",   "layers",   "leases",       "regions",     "standbys",      "gateway", "flushes",
-     "sessions", "scripts",  "ranges",   "transactions", "commands",    "large_values",  "queues",  "indexes",
-     "eviction", "users",    "tracking", "receipts",     "feed",        "backup",        "scrub",   "restarts",
-     "upgrade",  "disaster", "doctor",   "small_disks",  "small_pages", "slow_commands", "quotas",  "etcd"});
+    {"workers",     "groups",        "layers",   "leases",  "regions",      "standbys", "gateway",
+     "flushes",     "sessions",      "scripts",  "ranges",  "transactions", "commands", "large_values",
+     "queues",      "indexes",       "eviction", "users",   "tracking",     "receipts", "feed",
+     "backup",      "scrub",         "restarts", "upgrade", "disaster",     "doctor",   "small_disks",
+     "small_pages", "slow_commands", "quotas",   "etcd",    "small_budgets"});
 inline constexpr size_t kFeatureCount = kFeatureNames.size();
 
 class Features {

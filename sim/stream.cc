@@ -28,17 +28,39 @@ void SimStream::wrote() {
 void SimStream::flush() {
   queued_ = false;
   if (closed_) return;
-  const bool was_high = outbox_.size() > options_.high_water_bytes;
+  was_high_ = was_high_ || outbox_.size() > options_.high_water_bytes;
   do {
+    if (const size_t room = room_in_window(); outbox_.size() > room) {
+      if (room > 0) send(outbox_.substr(0, room), false);
+      outbox_.erase(0, room);
+      awaits_room_ = true;
+      return;
+    }
     if (!outbox_.empty()) send(std::exchange(outbox_, {}), false);
     if (handler_ != nullptr) handler_->refill(*facade_);
   } while (!outbox_.empty());
   if (closing_) return close_both(Status());
-  if (was_high && handler_ != nullptr) handler_->on_drained(*facade_);
+  if (std::exchange(was_high_, false) && handler_ != nullptr) handler_->on_drained(*facade_);
+}
+
+size_t SimStream::room_in_window() const {
+  const std::shared_ptr<SimStream> other = other_.lock();
+  if (world_.window_bytes_ == SIZE_MAX || other == nullptr || other->closed_) return SIZE_MAX;
+  size_t room = world_.window_bytes_;
+  for (const Segment& each : other->in_flight_) room -= std::min(room, each.bytes.size());
+  return room;
+}
+
+// As an acknowledgement does.
+void SimStream::tell_room() {
+  const std::shared_ptr<SimStream> other = other_.lock();
+  if (other == nullptr || !std::exchange(other->awaits_room_, false) || other->loop() == nullptr) return;
+  world_.at(world_.now() + world_.draw_latency(host_, peer_host_), *other->loop(), [other] { other->wrote(); });
 }
 
 void SimStream::resume() {
   paused_ = false;
+  if (!in_flight_.empty()) schedule_pump(std::max(in_flight_.front().arrival, world_.now()));
   if (!unconsumed_.empty() || input_ended_) schedule_delivery();
 }
 
@@ -92,9 +114,11 @@ void SimStream::pump() {
   const auto paused = world_.paused_.find(host_);
   if (paused != world_.paused_.end() && paused->second > world_.now()) return schedule_pump(paused->second);
   if (world_.is_cut(peer_host_, host_)) return schedule_pump(world_.now() + kRetransmit);
+  if (paused_ && world_.window_bytes_ != SIZE_MAX) return;  // until resume()
   world_.current_host_ = host_;
   ours->run_turn([this] { take_due(); });
   world_.current_host_ = 0;
+  tell_room();
   if (!in_flight_.empty() && !closed_) schedule_pump(std::max(in_flight_.front().arrival, world_.now()));
 }
 

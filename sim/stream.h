@@ -42,6 +42,8 @@ class SimStream final : public std::enable_shared_from_this<SimStream> {
   };
   SimLoop* loop() const { return world_.loop(slot_); }
   void send(std::string bytes, bool end);
+  size_t room_in_window() const;
+  void tell_room();
   void schedule_pump(MonoTime when);
   void pump();
   void take_due();
@@ -69,6 +71,8 @@ class SimStream final : public std::enable_shared_from_this<SimStream> {
   std::string outbox_;
   std::optional<Status> early_end_;  // the connection ended before there was a handler to call
   bool queued_ = false;
+  bool awaits_room_ = false;
+  bool was_high_ = false;  // since the outbox was last empty
   bool paused_ = false;
   bool input_ended_ = false;  // and the handler was not told
   bool closing_ = false;

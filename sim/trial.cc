@@ -54,6 +54,7 @@ class Trial {
         stage_{world_, cluster_, invariants_, faults_.hands(), draws.features, draws.workload.wall_error_max},
         actors_(make_actors(stage_, Rng(draws.actors))) {
     world_.set_chop(cluster_.knobs().chop);
+    world_.set_window(draws.window_bytes);
     cluster_.flushes().on_first = [this] {
       transactions_.expect_flushes();
       later_transactions_.expect_flushes();
@@ -496,8 +497,9 @@ TrialOutcome run_trial(const TrialOptions& options) {
   thread_rng() = Rng(options.seed);
   Draws draws = draw(options.seed, options.without_features);
   portion_halvings = draws.portion_halvings;
+  budget_halvings = draws.budget_halvings;
   TrialOutcome outcome = Trial(options, std::move(draws)).go();
-  portion_halvings = 0;
+  portion_halvings = budget_halvings = 0;
   return outcome;
 }
 

@@ -199,6 +199,9 @@ class World {
   void reset_connections(uint64_t one, uint64_t other);
   // Sets how often a piece of data arrives in two parts.
   void set_chop(double probability) { chop_ = probability; }
+  // A connection has at most so many bytes under way in each direction. The rest waits at the sender, as does all that
+  // is for a reader that has paused.
+  void set_window(size_t bytes) { window_bytes_ = bytes; }
   Micros draw_latency(uint64_t from, uint64_t to);
 
   // A hash of all events in order. Equal for two runs of the same seed.
@@ -264,6 +267,7 @@ class World {
   std::map<std::pair<uint64_t, uint64_t>, int> cuts_;
   std::map<std::pair<uint64_t, uint64_t>, Micros> slow_;
   double chop_ = 0;
+  size_t window_bytes_ = SIZE_MAX;
   std::map<std::string, std::shared_ptr<Bound>> bound_;  // by address; shared with connections that are being opened
   std::map<std::string, uint64_t> host_of_;              // the host of every address that was ever listened on
   std::vector<std::weak_ptr<SimStream>> streams_;        // in the order in which they were opened

@@ -27,6 +27,7 @@ void add_stopper(Stage& stage, Rng rng, Actors& actors);
 void add_hoarder(Stage& stage, Rng rng, Actors& actors);
 void add_tenant(Stage& stage, Rng rng, Actors& actors);
 void add_etcd_clients(Stage& stage, Rng rng, Actors& actors);
+void add_slow_readers(Stage& stage, Rng rng, Actors& actors);
 void add_scrubber(Stage& stage, Rng rng, Actors& actors);
 
 }  // namespace flux::sim

@@ -19,6 +19,7 @@ bool is_refusal(const RespReply& reply) {
   // A node that has just joined does not know yet that clients need no login, and so takes only small commands.
   if (reply.text.starts_with("ERR Protocol error: unauthenticated")) return true;
   if (reply.text.find("did not end in time (--request-timeout)") != std::string::npos) return true;
+  if (reply.text.starts_with("ERR the clients of this node have too many bytes under way")) return true;
   // A newer command or option works once the upgrade is finalized.
   if (is_error(reply) && reply.text.find("needs cluster version") != std::string::npos) return true;
   return is_error(reply) &&

@@ -35,6 +35,7 @@ class RespConnection {
   // The two halves of ask_all(). send() returns false if there is no connection.
   bool send(const std::vector<Words>& commands);
   Replies receive(size_t count, Micros patience);
+  void stop_reading(Micros time) { socket_.stop_reading(time); }
   void hang_up();
   void stay_at_node() { roams_ = false; }
 

@@ -36,6 +36,13 @@ void Socket::send(std::string bytes) {
   });
 }
 
+void Socket::stop_reading(Micros time) {
+  if (!is_open()) return;
+  loop_.post([stream = stream_.get()] { stream->pause_reading(); });
+  actor_.sleep(time);
+  loop_.post([stream = stream_.get()] { stream->resume_reading(); });
+}
+
 bool Socket::await_more(MonoTime until) {
   const size_t before = received_.size();
   const MonoTime now = loop_.world().now();

@@ -19,6 +19,8 @@ class Socket final : env::StreamHandler {
   void send(std::string bytes);
   // Returns whether more bytes have come in time.
   bool await_more(MonoTime until);
+  // Sleeps, and takes no bytes meanwhile.
+  void stop_reading(Micros time);
   // The caller removes the bytes that it has used.
   std::string& received() { return received_; }
   SimLoop& loop() { return loop_; }

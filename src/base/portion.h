@@ -13,4 +13,8 @@ inline constinit thread_local unsigned portion_halvings = 0;
 // Returns `usual`, and in a simulation any size down to `least`. No format and no limit for users may depend on it.
 inline size_t portion(size_t usual, size_t least = 1) { return std::max(usual >> portion_halvings, least); }
 
+// The same for the bytes that may wait for a slow reader or link, so that a simulated node meets overload.
+inline constinit thread_local unsigned budget_halvings = 0;
+inline size_t budget(size_t usual) { return std::max(usual >> budget_halvings, std::min<size_t>(usual, 256)); }
+
 }  // namespace flux

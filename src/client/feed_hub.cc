@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <deque>
-#include <set>
 #include <utility>
 
 #include "base/lifetime.h"
@@ -48,11 +47,12 @@ class FeedHub::Tail : public std::enable_shared_from_this<Tail> {
   bool is_reading() const { return is_reading_; }
 
   // Calls the watcher when there is another batch.
-  void wait(Watcher* watcher) {
-    waiting_.insert(watcher);
+  void wait(uint64_t number, Watcher* watcher) {
+    waiting_.emplace(number, watcher);
     read_on();
   }
-  void forget(Watcher* watcher) { waiting_.erase(watcher); }
+  void forget(uint64_t number) { waiting_.erase(number); }
+  uint64_t number_watcher() { return ++watchers_; }
 
  private:
   void read_on() {
@@ -68,7 +68,8 @@ class FeedHub::Tail : public std::enable_shared_from_this<Tail> {
   std::deque<Entry> entries_;
   uint64_t first_ = 0;  // the number of the oldest entry
   size_t bytes_ = 0;
-  std::set<Watcher*> waiting_;
+  uint64_t watchers_ = 0;
+  std::map<uint64_t, Watcher*> waiting_;  // by number, so that their order is the same in every run
 };
 
 class FeedHub::Watcher final : public api::FeedStream {
@@ -84,7 +85,7 @@ class FeedHub::Watcher final : public api::FeedStream {
   }
   ~Watcher() override {
     lifetime_.end();
-    tail_->forget(this);
+    tail_->forget(number_);
   }
 
   void next(api::TakeBatch done) override;
@@ -119,6 +120,7 @@ class FeedHub::Watcher final : public api::FeedStream {
   const std::shared_ptr<Tail> tail_;
   const std::string prefix_;
   bool stays_apart_ = false;
+  const uint64_t number_ = tail_->number_watcher();
   std::unique_ptr<FeedReader> own_reader_;  // null: the watcher reads the batches of the tail
   uint64_t place_;                          // the number of the next batch
   Version resolved_;
@@ -148,7 +150,7 @@ void FeedHub::Watcher::next(api::TakeBatch done) {
     own_reader_ = tail_->open(resolved_, prefix_);
   }
   if (own_reader_ != nullptr) return own_reader_->next([this](const api::FeedBatch& batch) { take_own(batch); });
-  place_ < tail_->end() ? wake() : tail_->wait(this);
+  place_ < tail_->end() ? wake() : tail_->wait(number_, this);
 }
 
 void FeedHub::Watcher::take_own(const api::FeedBatch& batch) {
@@ -185,7 +187,7 @@ void FeedHub::Tail::add(const api::FeedBatch& batch) {
     ++first_;
   }
   const std::shared_ptr<Tail> self = shared_from_this();
-  for (Watcher* const watcher : std::exchange(waiting_, {})) watcher->wake();
+  for (const auto& [number, watcher] : std::exchange(waiting_, {})) watcher->wake();
 }
 
 FeedHub::FeedHub(env::Loop& loop, api::KvService& kv, Groups groups, size_t bytes_max)

@@ -8,6 +8,7 @@
 #include "base/codec.h"
 #include "base/format_versions.h"
 #include "base/log.h"
+#include "base/portion.h"
 #include "base/probe.h"
 #include "raft/distances.h"
 #include "raft/message_codec.h"
@@ -74,7 +75,7 @@ void PeerLinks::multicast(std::span<const NodeId> nodes, std::string_view messag
     Links* const links = links_to(peer);
     if (links == nullptr) continue;
     Link& link = use(peer, *links, net::Channel::kEntries);
-    if (link.link->unsent_bytes() + link.early_bytes > kLinkBytesMax / 2) {
+    if (link.link->unsent_bytes() + link.early_bytes > budget(kLinkBytesMax / 2)) {
       FLUX_PROBE("a node does not take published messages fast enough");
       continue;
     }

@@ -8,6 +8,7 @@
 #include "api/request_codec.h"
 #include "base/entropy.h"
 #include "base/log.h"
+#include "base/portion.h"
 #include "base/probe.h"
 #include "node/busy_notices.h"
 #include "node/control/cluster_view.h"
@@ -36,7 +37,7 @@ class Answer {
 
   void operator()(std::string body) const { send(std::move(body), SIZE_MAX); }
   // Answers a read, unless the other node has much to take already. Then that node tries again later.
-  void read(std::string body) const { send(std::move(body), kUnsentBytesMax); }
+  void read(std::string body) const { send(std::move(body), budget(kUnsentBytesMax)); }
   void status(const Status& status) const {
     std::string body;
     encode_status(body, status);
