@@ -22,7 +22,18 @@ void Core::on_message(const Message& message, const HeartbeatResult& result) {
   if (peer == nullptr) return;
   if (membership().rule.fence_after > Micros(0)) maybe_commit();  // the answer may have lifted the fence
   if (role_ != Role::kLeader || !progress_.contains(message.from)) return;
-  peer->probe_sent = false;
+  // The peer rejects this empty append unless it has the entry. Returns false if our log no longer has it.
+  const auto ask_for = [&](Index index) {
+    const std::optional<Term> term = log_.term_at(index);
+    if (!term) return false;
+    send(message.from,
+         Append{.prev = {.index = index, .term = *term}, .commit = commit_, .round = round_, .since = peer->since});
+    return true;
+  };
+  // On a slow link heartbeats overtake a probe. If each of their answers brought it again, its copies would fill the
+  // link. So ask whether it has arrived.
+  const bool has_probe = peer->state == ProgressState::kProbe && peer->probe_last != Index();
+  peer->probe_sent = has_probe && ask_for(peer->probe_last);
   flush_needed_ = flush_needed_ || has_words_for(*peer);
   if (peer->state != ProgressState::kReplicate) return;
   // The peer answers, but its log has not grown since the last heartbeat although entries were sent. Send an empty
@@ -30,14 +41,8 @@ void Core::on_message(const Message& message, const HeartbeatResult& result) {
   if (peer->match + 1 < peer->next && peer->match == peer->match_at_heartbeat) {
     trace("{} still has only {} although {} was sent -> send an empty append", message.from, peer->match,
           peer->next - 1);
-    const std::optional<Term> term = log_.term_at(peer->next - 1);
-    if (term) {
-      send(message.from, Append{.prev = {.index = peer->next - 1, .term = *term},
-                                .commit = commit_,
-                                .round = round_,
-                                .since = peer->since});
-    } else {
-      peer->become_probe();  // the log no longer has this entry
+    if (!ask_for(peer->next - 1)) {
+      peer->become_probe();
       flush_needed_ = true;
     }
   }

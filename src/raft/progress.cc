@@ -42,7 +42,7 @@ void Inflight::clear() {
 void Progress::become_probe() {
   state = ProgressState::kProbe;
   next = match + 1;
-  probed = Index();
+  probe_last = Index();
   probe_sent = false;
   inflight.clear();
 }
@@ -62,10 +62,11 @@ void Progress::become_snapshot() {
   inflight.clear();
 }
 
-void Progress::on_sent(Index last, size_t bytes) {
+void Progress::on_sent(Index last, size_t bytes, uint64_t in_round) {
   if (state == ProgressState::kProbe) {
     probe_sent = true;
-    probed = next;
+    probe_last = last >= next ? last : Index();
+    probe_round = in_round;
   } else {
     FLUX_CHECK(state == ProgressState::kReplicate);
     // Only the loss of entries is noticed, so an append without any must not take a place in the window.
@@ -82,7 +83,7 @@ bool Progress::on_accept(Index index) {
   return true;
 }
 
-bool Progress::on_reject(Index rejected, Index next_hint) {
+bool Progress::on_reject(Index rejected, Index next_hint, uint64_t in_round) {
   if (state == ProgressState::kReplicate) {
     // Entries that were sent ahead are lost. Acknowledged entries stay acknowledged.
     if (rejected <= match) return false;
@@ -90,9 +91,11 @@ bool Progress::on_reject(Index rejected, Index next_hint) {
     return true;
   }
   if (state == ProgressState::kSnapshot) return false;
-  if (rejected != next - 1) return false;
-  next = std::max(match + 1, std::min(next_hint, rejected));
+  const bool is_probe_lost = probe_last != Index() && rejected == probe_last && in_round > probe_round;
+  if (rejected != next - 1 && !is_probe_lost) return false;
+  if (!is_probe_lost) next = std::max(match + 1, std::min(next_hint, rejected));
   probe_sent = false;
+  probe_last = Index();
   return true;
 }
 

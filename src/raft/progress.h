@@ -48,8 +48,9 @@ struct Progress {
   Index next;
   // In kProbe: an append was sent and not yet answered.
   bool probe_sent = false;
-  // In kProbe: `next` when the last append was sent.
-  Index probed;
+  // In kProbe: the last entry of the probe that may be under way, or 0, and the round in which that probe left.
+  Index probe_last;
+  uint64_t probe_round = 0;
   // In kReplicate: the appends sent ahead.
   Inflight inflight;
   // The driver is streaming a snapshot to the peer. Ended by SnapshotSent, in whatever state the peer is by then.
@@ -84,14 +85,13 @@ struct Progress {
   void become_replicate();
   void become_snapshot();
 
-  // Heartbeats overtake a probe on a slow link. If each answer brought its entries again, they would fill the link.
-  bool repeats_probe() const { return state == ProgressState::kProbe && probed == next; }
   // An append up to `last` was sent.
-  void on_sent(Index last, size_t bytes);
+  void on_sent(Index last, size_t bytes, uint64_t in_round);
   // The peer has the log up to `index`. Returns true if that is new.
   bool on_accept(Index index);
   // The peer has no entry `rejected`; `next_hint` is the entry to try next. Returns false if the answer is outdated.
-  bool on_reject(Index rejected, Index next_hint);
+  // `in_round` is the round of the append.
+  bool on_reject(Index rejected, Index next_hint, uint64_t in_round);
 };
 
 }  // namespace flux::raft

@@ -69,7 +69,7 @@ void Core::flush_peer(NodeId to, Progress& peer) {
       return;
     case ProgressState::kReplicate:
       if (peer.is_gathered) return flush_learner(to, peer);
-      while (peer.next <= log_.last().index && !is_window_full(peer)) {
+      while (peer.next <= log_.last().index && (!is_window_full(peer) || is_planted("window_is_ignored"))) {
         if (!send_append(to, peer)) return;
       }
       if (lacks_commit(peer)) send_heartbeat(to, peer, false);
@@ -107,14 +107,14 @@ bool Core::send_append(NodeId to, Progress& peer) {
   Append append{.prev = {.index = prev, .term = *prev_term}, .commit = commit_, .round = round_, .since = peer.since};
   size_t bytes = 0;
   Index last = prev;
-  if (peer.next <= log_.last().index && !peer.repeats_probe()) {
+  if (peer.next <= log_.last().index) {
     Result<std::vector<Entry>> entries = log_.read(peer.next, log_.last().index, options_.append_bytes_max);
     if (!entries.ok()) return fail(std::move(entries).status()), false;
     for (const Entry& entry : *entries) bytes += Log::charge(entry);
     last = entries->back().index;
     append.entries = std::move(*entries);
   }
-  peer.on_sent(last, bytes);
+  peer.on_sent(last, bytes, round_);
   peer.commit_sent = std::max(peer.commit_sent, std::min(commit_, last));
   send(to, std::move(append));
   return true;

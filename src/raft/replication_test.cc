@@ -323,8 +323,34 @@ TEST(Raft, a_probe_that_heartbeats_overtake_carries_its_entries_once) {
     EXPECT_EQ(probes, 1u);
   }
   EXPECT_EQ(entries, 1u);
-  cluster.run(Micros(60'000));
+  cluster.run(Micros(110'000));
   EXPECT_EQ(cluster.core(3).commit_index(), Index(2));
+}
+
+TEST(Raft, a_leader_that_has_lost_what_a_standby_has_committed_stops_although_its_first_probe_is_lost) {
+  for (const int lost : {1, 3}) {
+    for (const int writes : {0, 5}) {
+      Cluster cluster;
+      cluster.bootstrap(1, 1);
+      cluster.core(2).set_tells_applied(true);
+      cluster.run(Millis(1'000));
+      for (int i = 0; i <= lost; ++i) cluster.propose(1, "old");
+      cluster.run(Millis(200));
+      cluster.crash(1);
+      for (int i = 0; i < lost; ++i) cluster.at(1).disk().log.pop_back();
+      cluster.isolate(2);
+      cluster.restart(1);
+      cluster.run(Millis(1'000));
+      for (int i = 0; i < writes; ++i) cluster.propose(1, "new");
+      cluster.heal();
+      size_t messages = 0;
+      cluster.on_message_sent = [&](const Message&) { ++messages > 1'000 ? cluster.isolate(2) : void(); };
+      cluster.run(Millis(1'000));
+      ASSERT_EQ(cluster.fatals.size(), 1u) << lost << " lost, " << writes << " new";
+      EXPECT_EQ(cluster.fatals[0].second.code(), ErrorCode::kDataLoss);
+      cluster.violations.clear();  // committed entries were lost
+    }
+  }
 }
 
 TEST(Raft, R33_leader_parallel_disk) {

@@ -107,6 +107,7 @@ void Core::on_peer_reachable(NodeId node) {
   const auto found = progress_.find(node);
   if (found == progress_.end()) return;
   found->second.probe_sent = false;
+  found->second.probe_last = Index();
   flush_needed_ = true;
   end_idling();  // if it has restarted, it does not know that it should wait longer for us
 }
