@@ -5,6 +5,7 @@
 #include "backup/restore.h"
 #include "backup/testing/memory_store.h"
 #include "base/testing/expect_probe.h"
+#include "client/feed_reader.h"
 #include "raft/message_codec.h"
 #include "scenario_recovery.h"
 #include "scenario_shards.h"
@@ -430,6 +431,28 @@ TEST(Recovery, works_before_an_upgrade_is_finalized) {
   ASSERT_EQ(outcome(recover(nodes, {2})), "serves");
   expect_whole(nodes, {2});
   EXPECT_EQ(nodes.replica(2).state_machine().cluster_version(), kVersion2);
+}
+
+TEST(Recovery, a_reader_of_the_feed_is_told_of_a_gap_if_all_keys_were_in_a_dropped_group) {
+  const testing::ExpectProbe reached("a shard begins empty after its feed");
+  Nodes nodes(1, 3, with(1, 1, 6));
+  balance(nodes, "off");
+  const api::SetFeed feed{.keyspace = std::string(api::kDefaultKeyspaceName), .limits = api::FeedLimits()};
+  ASSERT_TRUE(nodes.change(0, feed).status.ok());
+  write_keys(nodes);
+  const size_t lost = nodes.leader(kOne);
+  const Version place = nodes.replica(lost).state_machine().last_version();
+  std::vector<size_t> keep{0, 1, 2};
+  std::erase(keep, lost);
+  nodes.crash(lost);
+  ASSERT_EQ(outcome(recover(nodes, keep, {kOne})), "serves");
+  node::Node& node = nodes.node(keep[0]);
+  client::FeedReader reader(nodes.loop(keep[0]), node.kv(0), [&] { return node.admin(0).groups_of({}); },
+                            {.keyspace = {}, .after = place});
+  std::optional<bool> has_gap;
+  nodes.in_turn(keep[0], [&] { reader.next([&](const api::FeedBatch& batch) { has_gap = batch.has_gap; }); });
+  ASSERT_TRUE(nodes.until([&] { return has_gap.has_value(); }));
+  EXPECT_TRUE(*has_gap);
 }
 
 }  // namespace

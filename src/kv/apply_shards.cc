@@ -137,6 +137,20 @@ Result<ShardCommand> decode_whole(const api::ShardChange& change) {
   return command;
 }
 
+namespace {
+
+// A recovery gives the shards of a dropped group to others, empty. A feed that began before them must not claim to have
+// all their changes. REQUIRES: the table of shards does not have `next` yet.
+void note_empty_shards(GroupState& state, std::span<const ShardInfo> next, Version version) {
+  if (state.epoch.recoveries == 0 || state.rules() < kVersion4) return;
+  for (const ShardInfo& shard : next) {
+    if (!shard.served() || !state.served_parts(shard.start, shard.end).empty()) continue;
+    state.feeds.forget_all(state.draft, shard.start, version);
+  }
+}
+
+}  // namespace
+
 Status apply(GroupState& state, const ApplyConfig& command, Version version, api::CommandResult& result) {
   if (command.num <= state.shards.config_num()) return {};
   if (!state.shards.settled()) return refuse(result, ErrorCode::kPrecondition, "shards are still being handed over");
@@ -150,19 +164,21 @@ Status apply(GroupState& state, const ApplyConfig& command, Version version, api
   for (const ShardCut& cut : command.cuts) {
     if (cut.kind == ShardCut::Kind::kGive) state.feeds.give(cut.start, cut.peer, version);
   }
+  note_empty_shards(state, *table, version);
   state.shards.replace(state.draft, command.num, *std::move(table));
   state.next_deadline = WallMillis(0);  // keys of shards that are served from now on may be due
   result.applied = true;
   return {};
 }
 
-Status apply(GroupState& state, const AddShards& command, Version, api::CommandResult& result) {
+Status apply(GroupState& state, const AddShards& command, Version version, api::CommandResult& result) {
   if (command.num <= state.shards.config_num()) return {};
   if (command.before != state.shards.config_num() || !state.shards.settled()) {
     return refuse(result, ErrorCode::kPrecondition, fmt::format("configuration {} is not settled", command.before));
   }
   Result<std::vector<ShardInfo>> added = new_shards(state.shards.all(), command);
   if (!added.ok()) return refuse(result, added.status().code(), added.status().message());
+  note_empty_shards(state, *added, version);
   state.shards.add(state.draft, command.num, *std::move(added));
   result.applied = true;
   return {};

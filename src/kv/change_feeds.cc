@@ -320,6 +320,14 @@ void ChangeFeeds::clear(Draft& draft, std::string_view start, std::string_view e
   });
 }
 
+void ChangeFeeds::forget_all(Draft& draft, std::string_view start, Version version) {
+  for_each_feed(start, [&](Feeds::value_type& feed) {
+    FLUX_PROBE("a shard begins empty after its feed");
+    begin_anew(draft, feed.first, feed.second, version);
+    draft.put_raw(Family::kMeta, head_key(feed.first), write_fields(feed.second.head));
+  });
+}
+
 void ChangeFeeds::take(Draft& draft, std::string_view start, std::string_view end, GroupId source, Version source_clock,
                        Version version) {
   for_each_feed(start, [&](Feeds::value_type& feed) {

@@ -86,6 +86,8 @@ class ChangeFeeds final : public ChangeSink {
   // The group serves a range from now on. `source` has served it until its clock was `source_clock`.
   void take(Draft& draft, std::string_view start, std::string_view end, GroupId source, Version source_clock,
             Version version);
+  // The feeds of the keyspace of `start` begin anew, so their readers are told of a gap.
+  void forget_all(Draft& draft, std::string_view start, Version version);
   // The group `to` will serve a range that this one has served.
   void give(std::string_view start, GroupId to, Version version);
 
