@@ -86,7 +86,8 @@ class Campaign {
   }
 
   int run() {
-    if (seeds_.empty()) return fmt::print(stderr, "fluxsim: no seed is left to run\n"), 1;
+    if (seeds_.empty())
+      return fmt::print(stderr, "fluxsim: no seed is left to run; --seeds also counts those that --with skips\n"), 1;
     const auto began = std::chrono::steady_clock::now();
     const uint64_t jobs = std::min(options_.jobs, end());
     std::vector<Child> children(jobs);

@@ -153,6 +153,10 @@ class Cluster {
   // An operator has accepted such a loss.
   void accept_loss() { may_have_lost_ = true; }
   bool may_have_lost() const { return may_have_lost_; }
+  // From now on no more is lost.
+  void end_loss() { end_of_loss_ = world_.now(); }
+  std::optional<MonoTime> end_of_loss() const { return end_of_loss_; }
+  bool may_be_lost(MonoTime sent) const { return may_have_lost_ && (!end_of_loss_ || sent < *end_of_loss_); }
   Flushes& flushes() { return flushes_; }
   // The replicas of all nodes, for people to read.
   std::string describe();
@@ -198,6 +202,7 @@ class Cluster {
   bool keep_images_ = false;
   bool keep_sectors_ = false;
   bool may_have_lost_ = false;
+  std::optional<MonoTime> end_of_loss_;
   Flushes flushes_;
   std::string problem_;
 };

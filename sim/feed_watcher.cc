@@ -21,8 +21,11 @@ constexpr Micros kSilenceMax = Millis(5'000);
 // The part of the watcher that runs in the process of a node. It has a reader of its own, or shares that of the doors
 // with a neighbour, who comes and goes. Then both are slow now and then.
 struct FeedWatcher::Guest {
-  Guest(FeedWatcher& owner, size_t host, std::optional<Version> after)
-      : watcher(owner), loop(watcher.cluster_.loop(host)), hub(*watcher.cluster_.doors(host).services().feeds) {
+  Guest(FeedWatcher& owner, size_t at, std::optional<Version> after)
+      : watcher(owner),
+        host(at),
+        loop(watcher.cluster_.loop(host)),
+        hub(*watcher.cluster_.doors(host).services().feeds) {
     if (after && watcher.rng_.chance(0.5)) {
       stream = hub.watch({}, after);
       replace_neighbour();
@@ -40,6 +43,7 @@ struct FeedWatcher::Guest {
   void ask() {
     stream->next([this](const api::FeedBatch& batch) {
       watcher.take(batch);
+      watcher.resolved_at_[host] = batch.resolved;
       neighbour != nullptr&& watcher.rng_.chance(0.05) ? later([this] { ask(); }) : ask();
     });
   }
@@ -59,6 +63,7 @@ struct FeedWatcher::Guest {
   }
 
   FeedWatcher& watcher;
+  const size_t host;
   SimLoop& loop;
   api::FeedService& hub;
   std::unique_ptr<api::FeedStream> stream;
@@ -182,6 +187,17 @@ std::string FeedWatcher::difference(const std::vector<const kv::StateMachine*>& 
       return fmt::format("'{}' of {} is not in the feed", api::key_text(key), to_string(record.version));
   }
   return "nothing";
+}
+
+bool FeedWatcher::has_passed(const std::set<size_t>& hosts, const std::vector<const kv::StateMachine*>& groups) const {
+  Version begin;
+  for (const kv::StateMachine* const group : groups) {
+    if (const kv::FeedHead* const head = group->feeds().find(api::kDefaultKeyspaceId))
+      begin = std::max(begin, head->begin);
+  }
+  return begin != Version() && std::ranges::any_of(resolved_at_, [&](const auto& each) {
+           return hosts.contains(each.first) && each.second >= begin;
+         });
 }
 
 std::string FeedWatcher::describe() const {

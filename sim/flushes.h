@@ -19,17 +19,16 @@ class Flushes {
     if (news_ == 0 && on_first) on_first();
     ++open_, ++news_;
   }
-  // One of unknown outcome stays open.
   void end(history::Outcome outcome, MonoTime sent, MonoTime now) {
-    if (outcome == history::Outcome::kUnknown) return;
     --open_, ++news_;
     if (outcome == history::Outcome::kFailed) return;
     last_end_ = now;
-    last_sure_ = std::max(last_sure_, sent);
+    if (outcome == history::Outcome::kOk) last_sure_ = std::max(last_sure_, sent);
+    if (outcome == history::Outcome::kUnknown) has_doubt_ = true;
   }
-  // The cluster is at rest, so no request is under way any more.
-  void end_all(MonoTime now) {
-    if (open_ > 0) open_ = 0, ++news_, last_end_ = now;
+  // A group has erased a range of keys. That may be a flush of unknown outcome, which can come at any time.
+  void note_erasure(MonoTime now) {
+    if (has_doubt_) last_end_ = now, ++news_;
   }
 
   // Whether a write that was sent at this time may be erased.
@@ -42,6 +41,7 @@ class Flushes {
  private:
   uint64_t open_ = 0;
   uint64_t news_ = 0;
+  bool has_doubt_ = false;
   MonoTime last_end_;
   MonoTime last_sure_;  // when the newest one that was acknowledged was sent
 };

@@ -133,6 +133,7 @@ GroupInvariants& Invariants::of(GroupId group) {
   if (!found) {
     found = std::make_unique<GroupInvariants>(group, limits_, report_, halted_, clock_);
     for (const NodeId node : damaged_) found->damaged(node);
+    found->replay().machine().set_flush_hook([this](std::string_view, std::string_view) { on_erasure(); });
   }
   return *found;
 }
@@ -153,7 +154,7 @@ void Invariants::stepped(node::Replica& replica) {
 }
 
 void Invariants::applied(node::Replica& replica, const Entry& entry) {
-  if (is_forked_) return;
+  if (is_forked_) return on_erasure();
   GroupInvariants& watch = of(replica.id());
   watch.applied(replica, entry);
   order_.applied(replica.id(), entry);

@@ -138,6 +138,9 @@ class Invariants final : public node::Observer {
   // that it does not own. A group that is gone may still have keys to erase.
   void check_conservation(const std::vector<GroupId>& alive, const ctrl::Config& config);
 
+  // Is called when a group first erases a range of keys, and after a fork whenever a replica may have done so.
+  std::function<void()> on_erasure = [] {};
+
   const EntryOrder& order() const { return order_; }
 
   // A recovery begins another timeline. From now on each replica is only checked by itself, and the logs and replays

@@ -61,11 +61,11 @@ def main() -> int:
     parser.add_argument("--from", dest="first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--jobs", type=int, default=2, help="number of processes (2)")
     options = parser.parse_args()
-    if options.check:
-        return check()
     known = table()
     if unknown := set(options.names) - set(known):
         parser.error(f"there is no planted bug {', '.join(sorted(unknown))}; --list names them")
+    if options.check:
+        return check()
     bugs = {name: known[name] for name in options.names or known}
     if options.list:
         print("\n".join(f"{name:32}{bug.what}" for name, bug in bugs.items()))

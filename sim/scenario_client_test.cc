@@ -5,6 +5,7 @@
 #include <set>
 
 #include "api/limits.h"
+#include "base/testing/expect_probe.h"
 #include "client/client.h"
 #include "client/session_writer.h"
 #include "scenario_shards.h"
@@ -212,6 +213,7 @@ TEST(ScenarioClient, a_dead_group_does_not_stop_writes_to_others) {
 
 // The group has forgotten the session, and after the move of a shard the keys are in another group.
 TEST(ScenarioClient, a_lost_session_is_replaced_and_the_write_counts_once) {
+  const flux::testing::ExpectProbe reached("a client opens another session for a write");
   Nodes nodes(308, 6, [](size_t i, node::NodeOptions& options) {
     with(2, 3, 4)(i, options);
     options.limits.sessions_max = 2;

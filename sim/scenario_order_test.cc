@@ -159,6 +159,7 @@ class WatchedAbsence : public ::testing::Test {
 };
 
 TEST_F(WatchedAbsence, ends_however_the_key_has_gone) {
+  const flux::testing::ExpectProbe reached("a watched key has come and gone");
   balance(nodes_, "off");
   for (const ShardId shard : shards_of(nodes_, 0, kTwo)) begin_move(nodes_, shard, kOne);
   wait_quiet(nodes_);
@@ -188,7 +189,7 @@ TEST(ScenarioOrder, holds_when_the_cluster_changes_while_a_lost_leader_gives_a_p
   Nodes nodes(310, 4, with(1, 3, 2));
   balance(nodes, "off");
   std::vector<size_t> voters = {0, 1, 2, 3};
-  std::ranges::stable_partition(voters, [&](size_t i) { return nodes.has_replica(i); });
+  std::ranges::sort(voters, {}, [&](size_t i) { return std::pair(!nodes.has_replica(i), i); });
   const size_t old = voters[0], next = voters[1], outside = voters[3];
   nodes.make_leader(next, kControlGroup);
   nodes.make_leader(old);

@@ -8,11 +8,7 @@
 
 #include "api/keyspace.h"
 #include "api/slot.h"
-#include "base/testing/expect_probe.h"
-#include "cluster.h"
-#include "invariants.h"
 #include "scenario_shards.h"
-#include "scenario_standbys.h"
 
 namespace flux::sim {
 namespace {
@@ -743,57 +739,6 @@ TEST(ScenarioShards, everything_is_erased_by_a_map_from_yesterday) {
   }
   ASSERT_TRUE(nodes.write(stale, {api::DeleteAll{}}).status.ok());
   for (const auto& [shard, key] : key_in) EXPECT_EQ(nodes.get(one, key).value, std::nullopt) << key;
-}
-
-TEST(ScenarioShards, a_shard_moves_between_two_workers_of_the_only_node) {
-  const testing::ExpectProbe reached("a shard is pulled from another worker");
-  World world(1);
-  Invariants invariants(
-      {}, [](const std::string& problem) { ADD_FAILURE() << problem; },
-      [](NodeId, const Status& why) { ADD_FAILURE() << why.to_string(); }, [&](NodeId) { return world.now(); });
-  Knobs knobs{.size = 1};
-  knobs.workers = knobs.node.groups = knobs.node.shards = 2;
-  knobs.node.wal_segment_bytes = 1_MiB;
-  Cluster cluster(world, knobs, invariants);
-  world.run(world.now() + Millis(30'000), [&] { return cluster.founded(); });
-  uint64_t plan = 0;
-  world.at(world.now(), cluster.loop(0), [&] {
-    cluster.node(0).admin(0).change_cluster({.request = api::RemoveGroup{kTwo}, .expected = {}},
-                                            [&](const api::ClusterReply& reply) { plan = reply.plan; });
-  });
-  world.run(world.now() + Millis(30'000));
-  EXPECT_EQ(cluster.problem(), "");
-  EXPECT_EQ(cluster.cluster_state(0)->plans.at(ctrl::PlanId(plan)).state, ctrl::PlanState::kDone);
-}
-
-// A replica without a state sends reads to other nodes. Any replica answers those, but only the leader lets it leave.
-TEST(ScenarioShards, reads_do_not_draw_a_nodes_requests_to_leave_to_a_follower) {
-  const testing::ExpectProbe reached("a request to leave reaches a follower");
-  Nodes nodes(2, 4, with(1, 3, 2));
-  balance(nodes, "off");
-  const size_t leader = nodes.cluster_state(0)->config->group(kOne)->leader.value() - 1;
-  nodes.make_leader(leader);
-  size_t spare = 0, follower = 0;
-  while (nodes.has_replica(spare)) ++spare;
-  while (follower == leader || follower == spare) ++follower;
-  bool shuns_leader = true;
-  nodes.network().set_tap([&](Passing& passing) {
-    const bool is_for_leader = passing.to == nodes.address(leader).to_string();
-    if (is_for_leader && is(passing, node::PeerMessage::kRoutedRead)) return Fate::kDrop;
-    if (is_for_leader && is(passing, node::PeerMessage::kLeave) && shuns_leader) return Fate::kReset;
-    return drop_data_snapshots(passing);
-  });
-  const api::ClusterReply drain = nodes.change(0, api::DrainNode{nodes.id(follower)});
-  ASSERT_TRUE(nodes.until([&] { return nodes.has_replica(spare); }));
-  ASSERT_TRUE(nodes.change(0, api::ControlPlan{.plan = drain.plan, .verb = "cancel"}).status.ok());
-  const auto read_for = [&](Millis time) {
-    for (; time > Millis(0); time -= Millis(1), nodes.pass(Millis(1))) nodes.begin_get(spare, "k");
-  };
-  read_for(Millis(5'000));
-  ASSERT_TRUE(nodes.has_replica(spare));
-  shuns_leader = false;
-  read_for(Millis(3'000));
-  EXPECT_FALSE(nodes.has_replica(spare));
 }
 
 }  // namespace

@@ -384,8 +384,8 @@ TEST(Switchover, keeps_a_learner_that_it_has_chosen_although_that_was_to_leave) 
 TEST(Switchover, that_names_the_voter_and_the_only_standby_lets_another_standby_count_first) {
   const testing::ExpectProbe reached("a switchover would take the last standby");
   for (Millis delay(0); !reached.is_reached() && delay < Millis(3'000); delay += Millis(100)) {
-    Sites sites(1, {.mode = kSemi, .round_trip = Millis(200)});
     std::set<std::pair<GroupId, NodeId>> behind = {{kOne, NodeId(3)}};
+    Sites sites(1, {.mode = kSemi, .round_trip = Millis(200)});
     sites.network().set_tap([&](Passing& passing) {
       const auto drops = [&](const auto& each) { return keep_out(passing, each.first, each.second) == Fate::kDrop; };
       return std::ranges::any_of(behind, drops) ? Fate::kDrop : Fate::kPass;

@@ -2,6 +2,7 @@
 // long replay.
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "scenario_shards.h"
 #include "types/testing/words.h"
 
@@ -206,6 +207,7 @@ TEST(ScenarioLarge, a_string_in_pieces_is_whole_and_is_appended_once) {
 
 // Only the leader has results of this size. The node that has forwarded the write must not take it for lost.
 TEST(ScenarioLarge, a_write_whose_results_are_not_in_the_log_counts_once) {
+  const flux::testing::ExpectProbe reached("the log has a forwarded write without its results");
   const std::string value(api::kRequestBytesMax + 1_MiB, 'v');
   for (const bool is_leader_lost : {false, true}) {
     Nodes nodes(603, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 8_MiB; });

@@ -39,14 +39,13 @@ void SessionClient::next() {
   if (rng_.chance(0.15)) send_late_duplicate();
   if (rng_.chance(workload_.options_.reads / 2)) return read();
   ++session_.sequence;
-  current_ = std::make_shared<Request>(Request{.session = session_, .writes = draw_writes()});
+  current_ = std::make_shared<Request>(Request{.session = session_, .writes = draw_writes(), .sent = world_.now()});
   tries_ = in_vain_ = 0;
-  sent_ = world_.now();
   in_history_ = {};
   for (const Write& write : current_->writes) {
     in_history_.operations.push_back(workload_.add_operation(number_, write.kind, write.key, write.argument));
   }
-  workload_.exactly_once_.called(session_, current_->writes, sent_);
+  workload_.exactly_once_.called(session_, current_->writes, current_->sent);
   try_current();
 }
 
@@ -93,6 +92,10 @@ void SessionClient::come_back(size_t node, env::Task task) {
 
 void SessionClient::send(std::shared_ptr<const Request> request, Answered answered) {
   const auto turn = [this, request, answered](size_t node) {
+    for (const Write& write : request->writes) {
+      world_.say("client {} asks with #{}: {} {} {}", number_, request->session.sequence, to_string(write.kind),
+                 write.key, write.argument);
+    }
     std::vector<api::Command> commands;
     for (const Write& write : request->writes)
       commands.push_back(history::command_of(write.kind, write.key, write.argument));
@@ -122,7 +125,7 @@ void SessionClient::open() {
     ++operation_;
     rest();
   };
-  send(std::make_shared<Request>(Request{.session = {.client = client}, .writes = {}}), opened);
+  send(std::make_shared<Request>(Request{.session = {.client = client}, .writes = {}, .sent = {}}), opened);
   world_.after(draw_micros(100'000, workload_.options_.give_up_max.count()),
                [opened] { opened({.status = Status(ErrorCode::kTimeout, "no answer in time")}); });
 }
@@ -176,7 +179,7 @@ void SessionClient::finish(Outcome outcome, const api::WriteReply& reply) {
               .kind = last.kind,
               .size = std::stoull(*values.back()),
               .position = reply.position,
-              .sent = sent_};
+              .sent = current_->sent};
   }
   workload_.counts_.retries += tries_ - 1;
   workload_.finish(in_history_, outcome, values);
@@ -187,6 +190,8 @@ void SessionClient::finish(Outcome outcome, const api::WriteReply& reply) {
 // Repeats an answered request, as a network with old packets might: usually a recent one, sometimes one below the
 // session's window.
 void SessionClient::send_late_duplicate() {
+  // The store has forgotten a request that it has lost, and would run it again.
+  std::erase_if(answered_, [this](const auto& request) { return workload_.cluster_.may_be_lost(request->sent); });
   if (answered_.empty()) return;
   const size_t back = std::min<size_t>(answered_.size(), rng_.between(1, rng_.chance(0.8) ? 3 : 100));
   const std::shared_ptr<const Request> request = answered_[answered_.size() - back];
@@ -239,10 +244,10 @@ void SessionClient::read() {
 // These values only grow, so a read that includes the client's own write shows at least as much.
 void SessionClient::check_own(const std::optional<std::string>& value) const {
   const uint64_t now = !value ? 0 : grown_->kind == Kind::kAppend ? value->size() : std::stoull(*value);
-  if (now >= grown_->size || workload_.cluster_.flushes().may_follow(grown_->sent)) return;
-  workload_.cluster_.report_anomaly(
-      fmt::format("client {} has written {} up to {}, and then reads {} in the same session", number_, grown_->key,
-                  grown_->size, now));
+  Cluster& cluster = workload_.cluster_;
+  if (now >= grown_->size || cluster.flushes().may_follow(grown_->sent) || cluster.may_be_lost(grown_->sent)) return;
+  cluster.report(fmt::format("client {} has written {} up to {}, and then reads {} in the same session", number_,
+                             grown_->key, grown_->size, now));
 }
 
 }  // namespace flux::sim

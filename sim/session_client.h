@@ -25,6 +25,7 @@ class SessionClient {
   struct Request {
     api::SessionRef session;
     std::vector<Write> writes;  // empty: opens the session
+    MonoTime sent;
   };
   // A write of this client to a key that only grows.
   struct Grown {
@@ -66,7 +67,6 @@ class SessionClient {
   // The current request.
   std::shared_ptr<const Request> current_;
   Workload::Request in_history_;
-  MonoTime sent_;
   uint64_t tries_ = 0;    // attempts so far
   uint64_t in_vain_ = 0;  // attempts that certainly did not run
 };

@@ -93,7 +93,7 @@ size_t TransactionClient::on_data(env::Stream&, std::string_view data) {
   size_t consumed = 0;
   while (consumed < data.size()) {
     if (sent_.empty()) {
-      workload_.cluster_.report_anomaly("a client of transactions got more replies than it has sent commands");
+      workload_.cluster_.report("a client of transactions got more replies than it has sent commands");
       return data.size();
     }
     history::RespReply reply;

@@ -55,6 +55,7 @@ class Trial {
         actors_(make_actors(stage_, Rng(draws.actors))) {
     world_.set_chop(cluster_.knobs().chop);
     world_.set_window(draws.window_bytes);
+    invariants_.on_erasure = [this] { cluster_.flushes().note_erasure(world_.now()); };
     cluster_.flushes().on_first = [this] {
       transactions_.expect_flushes();
       later_transactions_.expect_flushes();
@@ -79,7 +80,7 @@ class Trial {
     if (failed() || (has(Feature::kDisaster) && !faults_.hands().busy() && !strike())) return outcome();
     if (cluster_.may_have_lost()) begin_new_history();
     make_peace();
-    if (!failed() && has(Feature::kFeed) && !cluster_.may_have_lost()) check_feed();
+    if (!failed() && has(Feature::kFeed)) check_feed();
     if (!failed()) take_turns(Actor::Phase::kAudit);
     if (!failed()) check_histories();
     return outcome();
@@ -162,11 +163,11 @@ class Trial {
   // The old site is gone by now, so the survivors owe their clients all promises again.
   void begin_new_history() {
     FLUX_PROBE("check: a history begins anew after a loss");
-    recovered_at_ = world_.now();
+    cluster_.end_loss();
     transactions_.stop();
     later_transactions_.start();
   }
-  TransactionWorkload& judged_transactions() { return recovered_at_ ? later_transactions_ : transactions_; }
+  TransactionWorkload& judged_transactions() { return cluster_.end_of_loss() ? later_transactions_ : transactions_; }
 
   FaultPlan without(FaultPlan plan) const {
     for (const FaultKind kind : options_.without) plan.every[static_cast<size_t>(kind)] = Micros(0);
@@ -218,7 +219,6 @@ class Trial {
     if (!failed()) end_plans();
     if (failed() || !settle(true) || !await_plans()) return;
     stage_.is_audit = true;
-    cluster_.flushes().end_all(world_.now());
     for (const size_t i : cluster_.members()) {
       if (!failed()) audit(i);
     }
@@ -394,6 +394,10 @@ class Trial {
 
   // The feed must lead to the same keys as the logs of the groups.
   void check_feed() {
+    // Guarantees excludes a reader that an old primary has served after the failover.
+    if (cluster_.may_have_lost() && stage_.aftermath &&
+        watcher_.has_passed(stage_.aftermath->lost_hosts, data_groups()))
+      return;
     watcher_.finish();
     uint64_t asked = 0;
     const auto done = [&] { return (++asked % 64 == 0 && watcher_.knows(data_groups())); };
@@ -420,7 +424,7 @@ class Trial {
   void check_histories() {
     judged_transactions().check();
     history::History history = workload_.history();
-    if (recovered_at_) history = history::after_loss(history, recovered_at_->since_start().count());
+    if (const auto end = cluster_.end_of_loss()) history = history::after_loss(history, end->since_start().count());
     if (options_.canary && !leave_one_out(history)) in_vain_ = true;
     const history::Verdict verdict = history::check_linearizable(history, {.steps_max_per_key = 1'000'000});
     steps_ = verdict.steps;
@@ -484,7 +488,6 @@ class Trial {
   FeedWatcher watcher_;
   Stage stage_;
   Actors actors_;
-  std::optional<MonoTime> recovered_at_;  // from a loss
   uint64_t steps_ = 0;
   bool undecided_ = false;
   bool in_vain_ = false;

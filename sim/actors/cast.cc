@@ -25,7 +25,7 @@ Actors make_actors(Stage& stage, Rng rng) {
   if (stage.features.has(kBackup)) {
     Archive& archive = add_backup_agent(stage, rng.fork(), actors);
     add_restorer(stage, archive, receipts, rng.fork(), actors);
-    if (!stage.features.has(kFlushes)) add_undoer(stage, archive, rng.fork(), actors);
+    add_undoer(stage, archive, rng.fork(), actors);
   }
   if (stage.features.has(kQuotas)) add_tenant(stage, rng.fork(), actors);
   if (stage.features.has(kEtcd)) add_etcd_clients(stage, rng.fork(), actors);

@@ -50,7 +50,8 @@ class SlowSubscriber final : public Actor {
   SlowSubscriber(Stage& stage, Rng rng) : Actor(stage, Role::kClient, rng) {
     reader_.stay_at_node();
     reader_.on_push = [this](const RespReply* push) {
-      if (push != nullptr && push->items.front().text == "message") judge(push->items.back().text);
+      if (push == nullptr) return next_of_burst_.clear();  // another node may get the same messages later
+      if (push->items.front().text == "message") judge(push->items.back().text);
     };
   }
   bool bears_loss() const override { return true; }

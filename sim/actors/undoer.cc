@@ -21,6 +21,7 @@ class Undoer final : public Actor {
 
   void step() override {
     if (!rest(Millis(3'000), Millis(50'000)) || std::exchange(has_flushed_, true)) return;
+    began_ = now();
     if (rng_.chance(0.5) && (is_error(client_.ask({"flushdb"})) || !rest(Millis(0), Millis(4'000)))) return;
     if (is_error(client_.ask({"mset", "a", "old", "b", "old", "jobs", "old"}))) return;
     if (is_error(client_.ask({"flushdb"})) || is_error(client_.ask({"rpush", "jobs", "new"}))) return;
@@ -28,6 +29,7 @@ class Undoer final : public Actor {
     const auto undone =
         archive_.restore(connection_, {.is_whole = false, .keyspace = kFlushedKeyspace, .until_flush = true});
     stage_.world.say("a flush is undone: {}", undone.status().to_string());
+    if (cluster_.flushes().may_follow(began_)) return;  // then the last flush may be another's
     if (!undone.ok() && !is_excused(undone.status()))
       report("a flush cannot be undone: " + undone.status().to_string());
     if (!undone.ok() || undone->is_partial) return;
@@ -43,12 +45,14 @@ class Undoer final : public Actor {
     FLUX_PROBE("check: a flush is undone");
     const std::string found = history::to_text(client_.insist({"mget", "a", "b"})) +
                               history::to_text(client_.insist({"lrange", "jobs", "0", "-1"}));
-    if (found != "[old, old][new]") report("after the undo of a flush, the keys have " + found);
+    if (found != "[old, old][new]" && !cluster_.flushes().may_follow(began_))
+      report("after the undo of a flush, the keys have " + found);
   }
 
   Archive& archive_;
   ToolConnection<Cluster> connection_ = connect_tool();
   RespConnection client_{*this, rng_.fork(), {{"select", kFlushedKeyspace}}};
+  MonoTime began_;
   bool has_flushed_ = false;
   bool is_undone_ = false;
 };

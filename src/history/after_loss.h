@@ -6,7 +6,7 @@
 namespace flux::history {
 
 // Returns the part that must be linearizable again. A key with acknowledged operations from before `recovered_us`
-// begins anew with the value of its first later read; without such a read it is left out.
+// begins anew with its first later operation that reads, replaces, adds or appends; without one it is left out.
 History after_loss(const History& history, int64_t recovered_us);
 
 }  // namespace flux::history

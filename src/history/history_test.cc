@@ -312,6 +312,15 @@ TEST(AfterLoss, forgives_what_the_recovery_has_lost_and_nothing_later) {
   history.back() = at(50, Kind::kSet, "new");
   history.push_back(at(60, Kind::kGet, "", "kept"));
   EXPECT_FALSE(passes(history));
+  const auto passes_with = [&](const Operation& write, const std::string& read) {
+    return passes({at(10, Kind::kSet, "7"), write, at(50, Kind::kGet, "", read)});
+  };
+  EXPECT_TRUE(passes_with(at(40, Kind::kSet, "9"), "9"));
+  EXPECT_FALSE(passes_with(at(40, Kind::kSet, "9"), "7"));
+  EXPECT_TRUE(passes_with(at(40, Kind::kAdd, "2", "9"), "9"));
+  EXPECT_FALSE(passes_with(at(40, Kind::kAdd, "2", "9"), "7"));
+  EXPECT_TRUE(passes_with(at(40, Kind::kAppend, "2", "2"), "72"));
+  EXPECT_FALSE(passes_with(at(40, Kind::kAppend, "2", "2"), "7"));
 }
 
 }  // namespace

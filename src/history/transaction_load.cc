@@ -414,15 +414,15 @@ void TransactionLoad::mark_copy(const Request& request, size_t value, Copy state
 }
 
 void TransactionLoad::check_bank(const Request& request) {
-  if (expects_flushes_) return;
   ++counts_.audits;
   const std::vector<RespReply>& balances = request.replies.back().items;
   int64_t total = 0;
   for (const RespReply& each : balances) {
     const std::optional<int64_t> balance = parse_integer(each.text);
-    if (!balance) return report(request, "an account has no balance");
-    total += *balance;
+    if (!balance && !expects_flushes_) return report(request, "an account has no balance");
+    total += balance.value_or(0);
   }
+  if (expects_flushes_ && total == 0) return;
   bank_total_ = total;
   if (total != kBankTotal) report(request, fmt::format("the bank has {} instead of {}", total, kBankTotal));
 }

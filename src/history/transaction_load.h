@@ -105,8 +105,8 @@ class TransactionLoad {
   void begin_final_reads();
   bool has_final_reads() const { return unread_ && unread_->empty(); }
 
-  // Call it before a FLUSHALL is sent. The history so far is checked now. Later, lists, accounts and the token may
-  // vanish, but the copies must still be equal, and no second token may appear.
+  // Call it before a FLUSHALL is sent. The history so far is checked now. Later, lists are not judged. The copies
+  // must still be equal, the bank has all of its money or none, and no second token may appear.
   void expect_flushes();
 
   // The first violation that a single reply has shown; empty if there is none.

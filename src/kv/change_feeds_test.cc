@@ -3,6 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/testing/shard_group.h"
 
@@ -175,6 +176,7 @@ TEST_F(FeedTest, large_requests_of_one_entry_are_pages_of_their_own) {
 }
 
 TEST_F(FeedTest, a_request_that_replaces_too_much_leaves_old_values_out) {
+  const flux::testing::ExpectProbe reached("a request replaces more than a page of its feed can hold");
   begin({.old_values = true});
   const std::string large(15_MiB, 'v');
   for (const char* key : {"a", "b", "c"}) group.set(key, large);
@@ -188,6 +190,7 @@ TEST_F(FeedTest, a_request_that_replaces_too_much_leaves_old_values_out) {
 }
 
 TEST_F(FeedTest, a_request_that_writes_too_much_is_a_gap) {
+  const flux::testing::ExpectProbe reached("a request writes more than a page of its feed can hold");
   begin();
   group.set("a", std::string(15_MiB, 'v'));
   const api::Command append = api::Append{.key = "a", .value = "x"};

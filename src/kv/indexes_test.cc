@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "api/elements.h"
+#include "base/testing/expect_probe.h"
 #include "engine/testing/engine_fixture.h"
 #include "index/query.h"
 #include "index/terms.h"
@@ -166,6 +167,7 @@ TEST_F(IndexTest, Q04_rename_or_change_of_type) {
 }
 
 TEST_F(IndexTest, Q05_flush_spares_a_staged_shard) {
+  const flux::testing::ExpectProbe reached("a part of an index is erased");
   build(a), build(b);
   hset(a, high_key(1), {"t", "red", "text", long_text});
   hset(a, low_key(1), {"t", "red"});
@@ -241,6 +243,7 @@ TEST_F(IndexTest, many_paths_in_a_large_document_take_several_steps) {
 }
 
 TEST_F(IndexTest, Q09_rows_that_a_move_lacks_are_built_before_a_search) {
+  const flux::testing::ExpectProbe reached("a key arrives without its row");
   build(b);
   hset(a, high_key(1), {"t", "red", "text", long_text});
   copy_ahead();

@@ -2,6 +2,7 @@
 // key is in one group only, the one that owns its shard, with its last value.
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "base/testing/seeds.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/testing/shard_world.h"
@@ -12,6 +13,8 @@ namespace {
 using engine::testing::TemporaryDir;
 
 TEST(ShardModel, M35_shard_conservation) {
+  const flux::testing::ExpectProbe reached(
+      "a shard cannot be staged, because something else of its range is still here");
   const uint64_t seeds = flux::testing::seeds(6);
   size_t moves = 0, recuts = 0, started_over = 0, kept_answers = 0;
   for (uint64_t seed = 1; seed <= seeds; ++seed) {

@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "base/testing/expect_probe.h"
 #include "kv/batch_run.h"
 #include "kv/prepared_effects.h"
 #include "kv/testing/shard_group.h"
@@ -77,6 +78,7 @@ TEST_F(Steps, a_locked_key_takes_no_write_and_no_other_lock) {
 }
 
 TEST_F(Steps, T01_late_lock_then_repeated_finish) {
+  const flux::testing::ExpectProbe reached("a late Lock has locked the keys again");
   const Version locked = lock(batch(1), "a");
   const std::string effects = sets("a", "old", locked + 1);
   EXPECT_TRUE(finish(batch(1), locked, locked + 1, effects));

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/glob.h"
+#include "base/planted.h"
 #include "base/portion.h"
 #include "base/probe.h"
 
@@ -255,6 +256,7 @@ void PubSub::add_waiting(Part& part, std::variant<MessagePtr, env::Task> next) {
   const std::lock_guard lock(part.mutex);
   if (part.waiting.empty()) part.loop->post([&part] { deliver_waiting(part); });
   part.waiting.push_back(std::move(next));
+  if (is_planted("messages_overtake") && part.waiting.size() > 2) std::swap(part.waiting[1], part.waiting.back());
 }
 
 // The first one keeps its place until it is done, so that no second task is posted meanwhile.
