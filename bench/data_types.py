@@ -10,6 +10,8 @@ import contextlib
 import importlib
 import pathlib
 import statistics
+import subprocess
+import sys
 import threading
 import time
 from typing import Any
@@ -210,7 +212,7 @@ def main() -> None:
     if "writes" in options.systems:
         report_writes(options)
     if "jobs" in options.systems:
-        print("\n'./x bench cloud bullmq' measures the jobs of BullMQ.")
+        subprocess.run([sys.executable, "-m", "cloud", "bullmq"], cwd=pathlib.Path(__file__).parent, check=True)
     if "waiters" in options.systems:
         report_waiters(options)
 

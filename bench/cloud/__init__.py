@@ -1,1 +1,1 @@
-"""Measures FluxKV with the delays of a cloud. See ../README.md."""
+"""Measures FluxKV with the delays of a cloud. See README.md."""

@@ -3,6 +3,7 @@ import argparse
 import dataclasses
 import hashlib
 import importlib
+import itertools
 import statistics
 from typing import Any
 
@@ -18,6 +19,7 @@ CACHE_MIB = 16
 DATA_BYTES = 10 * CACHE_MIB << 20
 ELEMENTS, ELEMENT_BYTES = 10, 100
 CALM_RATE = 200  # every system keeps up with it
+SEEDS = itertools.count(2, 1_000)  # no run may find the keys of the last one in a cache
 SCRIPT = "return redis.call('get', KEYS[1])"
 
 
@@ -61,10 +63,10 @@ def fill(system: Any, kind: Type, shape: list[str]) -> None:
 def measure(system: Any, disk: SlowDisk, flags: list[str], seconds: float) -> tuple[float, float, float, float]:
     """Returns the highest rate, the disk's reads for an operation, their share on a loop, and the calm median wait."""
     reads, on_loops = disk.dials.reads, disk.dials.reads_on_loops
-    flags = [*flags, "--seconds", str(seconds), "--warmup", "0", "--seed", str(reads + 1)]
-    rate = system.drive(flags)[0]["ops_per_second"]
+    flags = [*flags, "--seconds", str(seconds), "--warmup", "0"]
+    rate = system.drive([*flags, "--seed", str(next(SEEDS))])[0]["ops_per_second"]
     reads, on_loops = disk.dials.reads - reads, disk.dials.reads_on_loops - on_loops
-    calm = system.drive([*flags[:-1], str(disk.dials.reads + 1), "--rate", str(CALM_RATE), "--arrivals", "random"])[0]
+    calm = system.drive([*flags, "--seed", str(next(SEEDS)), "--rate", str(CALM_RATE), "--arrivals", "random"])[0]
     return rate, reads / (rate * seconds), on_loops / max(reads, 1), calm["writes"]["p50_us"] / 1000
 
 
@@ -88,7 +90,7 @@ def report_type(kind: Type, options: argparse.Namespace) -> None:
 
 
 def report(names: list[str], options: argparse.Namespace) -> None:
-    print(f"| FluxKV / Kvrocks | Operations a second | Ratio | Wait in ms at {CALM_RATE} a second | Reads of the disk "
-          "for one | FluxKV's reads on a loop |\n|---|--:|--:|--:|--:|--:|")
+    print(f"| FluxKV / Kvrocks | Operations a second | Ratio | Median wait in ms at {CALM_RATE} a second | Reads of "
+          "the disk for one | FluxKV's reads on a loop |\n|---|--:|--:|--:|--:|--:|")
     for name in names:
         report_type(TYPES[name], options)

@@ -66,7 +66,7 @@ def report(names: list[str], options: argparse.Namespace) -> None:
             rounds = [[measure(name, port, options.seconds) for port in ports] for _ in range(options.rounds)]
             medians = [list(map(statistics.median, zip(*of_server))) for of_server in zip(*rounds)]
             load = LOADS[name]
-            what = "jobs a second" if load.floods else f"{load.rate:,} a second: wait in ms"
+            what = "jobs a second" if load.floods else f"{load.rate:,} a second: median wait (p99) in ms"
             cells = (f"{rate:,.0f}" if load.floods else f"{median:,.1f} ({p99:,.0f})" for rate, median, p99 in medians)
             print(f"| {load.title}, {what} | {' | '.join(cells)} |", flush=True)
     print()

@@ -1,1 +1,1 @@
-"""Valkey and Redis judge what FluxKV's commands and background work cost. See ../README.md."""
+"""Valkey and Redis judge what FluxKV's commands and background work cost. See README.md."""

@@ -2,12 +2,15 @@
 the worst ratios of their cost. Needs micromamba, and a machine that does nothing else."""
 import argparse
 import collections
+import contextlib
 import itertools
 import random
 import re
 import sys
 import time
 from collections.abc import Iterable, Iterator
+
+from options import above_zero, end_as_on_ctrl_c
 
 from . import commands, work
 from .commands import CASES_OF_A_BLOCK
@@ -23,7 +26,7 @@ def part_of(kind: str, setup: Setup) -> str:
     return f"{kind}, {'one group in memory' if is_plain else 'other clusters'}"
 
 
-def run_commands(numbers: Iterable[int], results: Results, only: str = "") -> Iterator[Result]:
+def run_commands(numbers: Iterable[int], results: Results, only: re.Pattern[str] | None = None) -> Iterator[Result]:
     """A case that would be shown runs three times, and the median counts."""
     for block, together in itertools.groupby(numbers, lambda number: number // CASES_OF_A_BLOCK):
         setup, left = commands.setup_of(block), collections.deque(together)
@@ -37,7 +40,7 @@ def run_commands(numbers: Iterable[int], results: Results, only: str = "") -> It
                         case = commands.draw_case(number, table, peer)
                     except Refused:  # the peer's connection is of no more use
                         break
-                    if not case or not re.search(only, f"{case}; {case.form}; {setup}"):
+                    if not case or (only and not only.search(f"{case}; {case.form}; {setup}")):
                         continue
                     if not (result := commands.judge(number, case, setup, flux, peer)):
                         continue
@@ -57,7 +60,7 @@ def run_work(number: int, results: Results) -> list[Result]:
     return found
 
 
-def search(seed: int, minutes: float, only: str, results: Results) -> None:
+def search(seed: int, minutes: float, only: re.Pattern[str] | None, results: Results) -> None:
     """Plain blocks, other blocks and work each get a third of the time."""
     def block(number: int) -> object:
         return list(run_commands(range(number, number + CASES_OF_A_BLOCK), results, only))
@@ -80,27 +83,36 @@ def print_whole(result: Result) -> None:
         print(f"    {measure.title:40}{result.ratio(name):7.1f}   {result.figures(name)}")
 
 
+def pattern(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text)
+    except re.error as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./x compare", description=__doc__)
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1000), help="default: a new one")
-    parser.add_argument("--minutes", type=float, default=20, help="how long to search (20); Ctrl-C ends it sooner")
-    parser.add_argument("--only", default="", metavar="REGEX", help="run only the commands whose rows would match")
-    parser.add_argument("--rows", type=int, default=ROWS, help=f"of each table ({ROWS})")
+    parser.add_argument("--minutes", type=above_zero(float), default=20,
+                        help="about how long to search (20); Ctrl-C ends it sooner")
+    parser.add_argument("--only", type=pattern, metavar="REGEX", help="run only the commands whose rows would match")
+    parser.add_argument("--rows", type=above_zero(int), default=ROWS, help=f"of each table ({ROWS})")
     parser.add_argument("--case", type=int, nargs="+", default=[], metavar="N", help="repeat these cases of commands")
     parser.add_argument("--work", type=int, nargs="+", default=[], metavar="N", help="repeat these cases of work")
     options = parser.parse_args()
     results = Results(options.rows)
-    if options.case or options.work:
+    repeats = options.case or options.work
+    end_as_on_ctrl_c()
+    with contextlib.suppress(KeyboardInterrupt):
         works = (result for number in options.work for result in run_work(number, results))
         for result in itertools.chain(run_commands(options.case, results), works):
             print_whole(result)
-        if not results.count():
-            sys.exit("compare: the peer refuses what this case draws")
+        if not repeats:
+            search(options.seed, options.minutes, options.only, results)
+    if not results.count():
+        sys.exit("compare: no case has run: none fits, or the peer has not served it")
+    if repeats:
         return
-    try:
-        search(options.seed, options.minutes, options.only, results)
-    except KeyboardInterrupt:
-        pass
     print(f"Seed {options.seed}, {results.count()} cases. A row has the ratio, and the figures of FluxKV and of its "
           f"judge; a case of commands has {commands.REQUESTS} requests.")
     results.print()

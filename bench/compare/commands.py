@@ -1,7 +1,9 @@
 """A case of commands: one or two of them, on drawn data, in a drawn form."""
+import contextlib
 import dataclasses
 import random
 import time
+from collections.abc import Iterator
 
 from .data import Data, draw_data, key
 from .forms import BARE, REPEATED, VISITOR, Form, draw_form
@@ -43,18 +45,26 @@ class Case:
         fitting = min(STORED_BYTES_MAX // max(self.data.size(), 1), STORED_ELEMENTS_MAX // elements)
         return max(2, min(fitting * 3, VISITS_MAX) if self.form.wrapper == VISITOR else min(fitting, REQUESTS))
 
-    def erase(self, server: Server, copies: int) -> None:
-        names = [key(number, prefix) for number in range(copies) for prefix in ("item", "made", "uses")]
-        server.client.pipeline([encode("SELECT", database) + encode("DEL", *names) for database in (2, 0)])
-        server.client.errors.clear()
+    @contextlib.contextmanager
+    def stored(self, server: Server, copies: int) -> Iterator[None]:
+        """Another database is selected only if the case names it, since that would create it for later cases."""
+        def erase() -> None:
+            names = [key(number, prefix) for number in range(copies) for prefix in ("item", "made", "uses")]
+            databases = (2, 0) if any(command[0] in ("MOVE", "COPY") for command in self.commands) else (0,)
+            server.client.pipeline([encode("SELECT", database) + encode("DEL", *names) for database in databases])
+            server.client.errors.clear()
+        try:
+            server.store(self.data, [key(number) for number in range(copies)])
+            yield
+        except Refused:
+            erase()
+            raise
+        erase()
 
     def is_served_by(self, server: Server) -> bool:
-        try:
-            server.store(self.data, [key(0), key(1)])
+        with self.stored(server, 2):
             server.client.pipeline(self.form.request(self.commands, 0, 2))
             return not server.client.errors
-        finally:
-            self.erase(server, 2)
 
     def cost(self, server: Server, copies: int) -> Figures:
         """Of a request that is slow, only the first few are sent, and their cost is scaled up."""
@@ -71,11 +81,8 @@ class Case:
             while sent < len(requests) and time.monotonic() < until:
                 server.client.ask(requests[sent])
                 sent += 1
-        try:
-            server.store(self.data, [key(number) for number in range(copies)])
+        with self.stored(server, copies):
             figures = measure(server, send)
-        finally:
-            self.erase(server, copies)
         return {name: figure * (len(requests) / sent if MEASURES[name].adds_up else 1)
                 for name, figure in figures.items()}
 
@@ -118,8 +125,8 @@ def judge(number: int, case: Case, setup: Setup, flux: Server, peer: Server) -> 
     smaller = dataclasses.replace(case, data=case.data.smaller())
     try:
         result.theirs = smaller.cost(flux, copies) if is_json else case.cost(peer, copies)
-    except Refused:
-        return None
+    except Refused as refusal:
+        return dataclasses.replace(result, refusal=f"with less data: {refusal}") if is_json else None
     between = flux.client.received
     try:
         result.ours = case.cost(flux, copies)

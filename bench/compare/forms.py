@@ -6,7 +6,7 @@ from .data import key
 from .grammar import Command, Key
 from .resp import Word, encode
 
-WRAPPERS = ("", "MULTI", "a script", "a script with undeclared keys", "a script that visits many keys")
+WRAPPERS = ("", "MULTI", "a script", "a script of undeclared keys", "a script that visits many keys")
 BARE, MULTI, DECLARED, UNDECLARED, VISITOR = WRAPPERS
 
 
@@ -17,8 +17,8 @@ class Form:
     is_mixed: bool  # each request lies between a read and a write
 
     def __str__(self) -> str:
-        parts = [f"in {self.wrapper}"] * bool(self.wrapper) + ["between GET and SET"] * self.is_mixed
-        parts += ["pipelined"] * self.is_pipelined
+        parts = [f"in {self.wrapper}" + ("" if self.wrapper == VISITOR else " with an INCR")] * bool(self.wrapper)
+        parts += ["between GET and SET"] * self.is_mixed + ["pipelined"] * self.is_pipelined
         return ", ".join(parts) or "alone"
 
     def request(self, commands: list[Command], number: int, copies: int) -> list[bytes]:

@@ -69,8 +69,18 @@ class Connection:
         self.received += len(data)
         return data
 
+    def send(self, data: bytes | memoryview, at_once: bool = False) -> int:
+        """Returns the number of bytes that have left: all, unless `at_once`."""
+        try:
+            if at_once:
+                return self.socket.send(data)
+            self.socket.sendall(data)
+        except OSError as error:
+            raise Refused(f"no connection: {error}") from error
+        return len(data)
+
     def call(self, *words: Word) -> Any:
-        self.socket.sendall(encode(*words))
+        self.send(encode(*words))
         data = self.receive()
         while not has_replies(data, 1):
             data += self.receive()
@@ -88,7 +98,7 @@ class Connection:
 
     def ask(self, commands: Sequence[bytes]) -> None:
         """Sends encoded commands together, and drops their replies."""
-        self.socket.sendall(b"".join(commands))
+        self.send(b"".join(commands))
         data = b""
         while len(data) < SHORT_REPLY_BYTES:
             data += self.skim()
@@ -104,7 +114,7 @@ class Connection:
             if not readable and not writable:
                 raise Refused(f"no answer within {SECONDS_MAX} s")
             if writable:
-                left = left[self.socket.send(left):]
+                left = left[self.send(left, at_once=True):]
             if readable:
                 self.skim()
         self.tail = b""

@@ -21,10 +21,11 @@ class Result:
     ours: Figures = dataclasses.field(default_factory=dict)
     theirs: Figures = dataclasses.field(default_factory=dict)
     refusal: str = ""
+    cpu_floor: float = 0  # above that of MEASURES
     family: str = ""  # rows that are alike; by default those of one situation
 
     def ratio(self, measure: str) -> float:
-        floor = MEASURES[measure].floor
+        floor = max(MEASURES[measure].floor, self.cpu_floor if measure == "cpu" else 0)
         return math.inf if self.refusal else max(self.ours[measure], floor) / max(self.theirs[measure], floor)
 
     def describe(self) -> str:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 
 from .data import GROWTH, KINDS, Data, draw_data, key
-from .meter import Figures, measure
+from .meter import MEASURES, MIB, Figures, measure
 from .resp import Refused, encode
 from .results import Result
 from .servers import Server, Setup, draw_setup, started
@@ -144,7 +144,8 @@ def costs(setup: Setup, is_peer: bool, data: Data, keys: int, jobs: list[str]) -
 
 
 def judge(number: int) -> tuple[Setup, list[Result]]:
-    """Without a peer, the judge is FluxKV with a hundredth of the keys, whose cost is scaled up."""
+    """Without a peer, the judge is FluxKV with a hundredth of the keys, whose cost is scaled up, and for
+    memory the size of the data."""
     rng = random.Random(f"work {number}")
     setup, kind = draw_setup(rng), KINDS[number % len(KINDS)]
     data = draw_data(rng, kind, is_large=rng.random() < 0.4)
@@ -163,15 +164,18 @@ def judge(number: int) -> tuple[Setup, list[Result]]:
     results = []
     for job, figures in ours.items():
         theirs = of_peer.get(job, of_fewer.get(job))
-        if not isinstance(theirs, dict):
+        if isinstance(theirs, str) and job not in of_peer:
+            figures = f"with fewer keys: {theirs}"
+        result = Result(f"--work {number}", f"{job} of {kind}", f"{job} of {keys:,} keys, each a {data}",
+                        str(setup), setup.peer if job in of_peer else "1/100", cpu_floor=CPU_FLOOR_MS)
+        if isinstance(figures, str) and (job not in of_peer or isinstance(theirs, dict)):
+            results.append(dataclasses.replace(result, refusal=figures))
+        if not isinstance(theirs, dict) or isinstance(figures, str):
             continue
         if job not in of_peer:
-            theirs = {name: figure * (1 if name == "wait" else keys / fewer) for name, figure in theirs.items()}
+            theirs = {name: figure * (keys / fewer if MEASURES[name].adds_up else 1) for name, figure in theirs.items()}
+            theirs["memory"] = keys * data.size() / MIB
         if job in ("backup", "restore") and job in of_peer:  # the peer's file would have to travel, too
             theirs["sent"] += theirs["written"]
-        theirs["cpu"] = max(theirs["cpu"], CPU_FLOOR_MS)
-        result = Result(f"--work {number}", f"{job} of {kind}", f"{job} of {keys:,} keys, each a {data}",
-                        str(setup), setup.peer if job in of_peer else "1/100", theirs=theirs)
-        results.append(dataclasses.replace(result, refusal=figures) if isinstance(figures, str)
-                       else dataclasses.replace(result, ours=figures))
+        results.append(dataclasses.replace(result, ours=figures, theirs=theirs))
     return setup, results

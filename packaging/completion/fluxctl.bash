@@ -163,7 +163,7 @@ _fluxctl() {
     ['fluxctl cert']=''
     ['fluxctl cert create']='--client --dir --cluster --days --overwrite'
     ['fluxctl cert revoke']='--dir'
-    ['fluxctl bench']='--connections --pipeline --multi --wait --threads --requests --key-space --key-size --value-size --seed --seconds --warmup --rate --read-ratio --distribution --command --mix --load --quiet'
+    ['fluxctl bench']='--connections --pipeline --multi --wait --threads --requests --key-space --key-size --value-size --seed --seconds --warmup --rate --arrivals --read-ratio --distribution --command --mix --load --quiet'
     ['fluxctl verify']='--clients --keys --seed --history --seconds --check --wire --quiet'
     ['fluxctl chaos']='--clients --keys --seed --history --seconds --nodes --groups --engine --faults --transactions --tls --keep --quiet'
   )
@@ -319,6 +319,7 @@ _fluxctl() {
     ['fluxctl bench --seconds']=''
     ['fluxctl bench --warmup']=''
     ['fluxctl bench --rate']=''
+    ['fluxctl bench --arrivals']='even random'
     ['fluxctl bench --read-ratio']=''
     ['fluxctl bench --distribution']='uniform zipf'
     ['fluxctl bench --command']=''

@@ -216,7 +216,7 @@ class Cluster:
         for node in self.nodes:
             if node.process:
                 node.kill()
-        if kind is None and not self.crashes:
+        if kind is KeyboardInterrupt or (kind is None and not self.crashes):
             shutil.rmtree(self.dir)
         else:
             print(f"   data and logs are kept in {self.dir}")
