@@ -50,6 +50,7 @@ def test_every_past_state_is_found_after_moves():
                 if step % 25 == 24:
                     client.flushdb()
                 if step % 15 == 7:
+                    wait_for("the end of the last move", lambda: "running" not in cluster.ctl("plan", "list"))
                     shard = next(s for s in json.loads(cluster.ctl("-o", "json", "shard", "list")) if s["keyspace"] == name)
                     cluster.ctl("shard", "move", str(shard["id"]), str(shard["group"] % 3 + 1))
                 states[mark(node, name)] = client.mget(keys)
