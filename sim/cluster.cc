@@ -273,7 +273,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
   if (!node.ok()) return failed(i, node.status().with("the node does not start"));
   host.node = std::move(node).value();
   host.id = host.node->identity().node;
-  host.doors = std::make_unique<Doors>(i, *host.node, all, *host.background, knobs_.has_all_doors);
+  host.doors = std::make_unique<Doors>(i, *host.node, all, *host.background, knobs_.has_all_doors, &host.waiting_bytes);
   if (knobs_.has_etcd) host.doors->open_etcd(i, host.id, *host.background, world_.rng().fork());
 }
 

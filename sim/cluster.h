@@ -83,6 +83,7 @@ class Cluster {
   void failed(size_t i, const Status& why);
 
   node::Node& node(size_t i) { return *hosts_[i]->node; }
+  const ByteBudget& waiting_bytes(size_t i) const { return hosts_[i]->waiting_bytes; }
   Doors& doors(size_t i) { return *hosts_[i]->doors; }
   // The stored settings that the node has told its process; nullopt: none since its start.
   const std::optional<api::StoredSettings>& settings(size_t i) const { return hosts_[i]->settings; }
@@ -163,6 +164,7 @@ class Cluster {
 
  private:
   struct Host {
+    ByteBudget waiting_bytes{budget(256_MiB)};  // requests in the node outlive the doors
     std::unique_ptr<env::testing::FakeFs> fs = std::make_unique<env::testing::FakeFs>();
     std::deque<std::unique_ptr<env::testing::FakeFs>> images;
     Clock clock;

@@ -12,7 +12,8 @@ env::Address address_of(size_t host, Port port) {
   return {.host = fmt::format("10.0.0.{}", host + 1), .port = static_cast<uint16_t>(port)};
 }
 
-Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all)
+Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all,
+             ByteBudget* waiting_bytes)
     : access_(node.users(), hashing) {
   using server::resp::Door;
   for (size_t i = 0; i < loops.size(); ++i) {
@@ -31,7 +32,7 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
   env::Network& network = loops[0]->world().network();
   resp_ = Door::open(network, services_,
                      {.listen = address_of(host, Port::kResp),
-                      .waiting_bytes = &waiting_bytes_,
+                      .waiting_bytes = waiting_bytes,
                       .broadcast = std::bind_front(&node::Node::broadcast, &node),
                       .process = {.check_memory = [&node] { return node.check_memory(); }},
                       .sentinel = {.node = node.identity().name},

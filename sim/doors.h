@@ -36,7 +36,8 @@ env::Address address_of(size_t host, Port port);
 // Destroy it before its node.
 class Doors {
  public:
-  Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all);
+  Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, env::Executor& hashing, bool has_all,
+        ByteBudget* waiting_bytes = nullptr);
   ~Doors();
 
   void open_etcd(size_t host, NodeId node, env::Executor& hashing, Rng rng);
@@ -45,10 +46,8 @@ class Doors {
   // Those of the first loop.
   const server::LoopServices& services() const { return services_.front(); }
   server::resp::Door& resp() { return *resp_; }
-  const ByteBudget& waiting_bytes() const { return waiting_bytes_; }
 
  private:
-  ByteBudget waiting_bytes_{budget(256_MiB)};
   server::access::Access access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;
   std::vector<server::LoopServices> services_;

@@ -36,7 +36,7 @@ class GreedyClient final : public Actor {
     connection_.hang_up();
     insist("room for the clients of every node", [this] {
       return std::ranges::none_of(cluster_.members(), [this](size_t host) {
-        return cluster_.up(host) && cluster_.doors(host).waiting_bytes().is_exceeded();
+        return cluster_.up(host) && cluster_.waiting_bytes(host).is_exceeded();
       });
     });
   }
