@@ -54,7 +54,7 @@ class Lane {
     bytes_ += pieces_.back().bytes.size();
   }
 
-  // What cannot be sent is dropped: the other lane tells the sender that the receiver is gone.
+  // Drops bytes that cannot be sent: the other lane tells the sender that the receiver is gone.
   void deliver() {
     for (; !pieces_.empty() && pieces_.front().due <= Clock::now(); pieces_.pop_front()) {
       Piece& piece = pieces_.front();

@@ -131,7 +131,7 @@ TEST_F(UsersTest, acl_changes_and_shows_users) {
             "+OK\r\n$50\r\nThis user has no permissions to access the 'c' key\r\n:1\r\n$-1\r\n");
 }
 
-// What a node knows before it has heard from the controller.
+// These are the users of a node that has not heard from the controller yet.
 struct NoUsersYet final : api::UserSource {
   uint64_t version() const override { return 0; }
   bool is_joining() const override { return true; }
