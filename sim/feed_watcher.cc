@@ -36,6 +36,7 @@ struct FeedWatcher::Guest {
       stream = std::make_unique<client::FeedReader>(
           loop, node.kv(0), [&admin = node.admin(0)] { return admin.groups_of({}); }, options);
     }
+    stream = api::with_gaps_between_timelines(std::move(stream), watcher.timeline_);
     ask();
   }
   ~Guest() { lifetime.end(); }
@@ -43,7 +44,6 @@ struct FeedWatcher::Guest {
   void ask() {
     stream->next([this](const api::FeedBatch& batch) {
       watcher.take(batch);
-      watcher.resolved_at_[host] = batch.resolved;
       neighbour != nullptr&& watcher.rng_.chance(0.05) ? later([this] { ask(); }) : ask();
     });
   }
@@ -107,7 +107,7 @@ void FeedWatcher::take(const api::FeedBatch& batch) {
   if (resolved_ && batch.resolved < *resolved_)
     return cluster_.report_anomaly("the resolved version of a feed goes back");
   if (batch.has_gap) {
-    // A group was removed while nobody read its part of the feed.
+    // A group was removed while nobody read its part of the feed, or the timeline has changed.
     ++gaps_;
     keys_.clear();
     newest_.clear();
@@ -115,6 +115,7 @@ void FeedWatcher::take(const api::FeedBatch& batch) {
   for (const api::Change& change : batch.changes) take(change);
   if (resolved_ != batch.resolved) world_.say("feed: resolved {}", to_string(batch.resolved));
   resolved_ = batch.resolved;
+  timeline_ = batch.timeline;
 }
 
 void FeedWatcher::take(const api::Change& change) {
@@ -187,17 +188,6 @@ std::string FeedWatcher::difference(const std::vector<const kv::StateMachine*>& 
       return fmt::format("'{}' of {} is not in the feed", api::key_text(key), to_string(record.version));
   }
   return "nothing";
-}
-
-bool FeedWatcher::has_passed(const std::set<size_t>& hosts, const std::vector<const kv::StateMachine*>& groups) const {
-  Version begin;
-  for (const kv::StateMachine* const group : groups) {
-    if (const kv::FeedHead* const head = group->feeds().find(api::kDefaultKeyspaceId))
-      begin = std::max(begin, head->begin);
-  }
-  return begin != Version() && std::ranges::any_of(resolved_at_, [&](const auto& each) {
-           return hosts.contains(each.first) && each.second >= begin;
-         });
 }
 
 std::string FeedWatcher::describe() const {

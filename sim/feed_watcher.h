@@ -5,7 +5,6 @@
 
 #include <map>
 #include <memory>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -32,9 +31,6 @@ class FeedWatcher {
   // The first thing that differs from the groups.
   std::string difference(const std::vector<const kv::StateMachine*>& groups) const;
 
-  // Whether one of these hosts has led it beyond the point at which the feeds of the groups begin.
-  bool has_passed(const std::set<size_t>& hosts, const std::vector<const kv::StateMachine*>& groups) const;
-
   std::string describe() const;
 
  private:
@@ -59,8 +55,8 @@ class FeedWatcher {
   Keys keys_;
   std::map<std::string, Version, std::less<>> newest_;  // of each key, also if it is deleted
   std::optional<Version> resolved_;
-  std::map<size_t, Version> resolved_at_;  // by host
-  MonoTime heard_;                         // when the last batch came
+  std::optional<uint64_t> timeline_;
+  MonoTime heard_;  // when the last batch came
   bool is_finishing_ = false;
   uint64_t changes_ = 0;
   uint64_t gaps_ = 0;

@@ -394,10 +394,6 @@ class Trial {
 
   // The feed must lead to the same keys as the logs of the groups.
   void check_feed() {
-    // Guarantees excludes a reader that an old primary has served after the failover.
-    if (cluster_.may_have_lost() && stage_.aftermath &&
-        watcher_.has_passed(stage_.aftermath->lost_hosts, data_groups()))
-      return;
     watcher_.finish();
     uint64_t asked = 0;
     const auto done = [&] { return (++asked % 64 == 0 && watcher_.knows(data_groups())); };

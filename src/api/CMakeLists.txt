@@ -1,6 +1,6 @@
 flux_library(api
   SOURCES command_scope.cc copies.cc elements.cc errors.cc eviction.cc feed.cc index.cc key_text.cc keyspace.cc read_codec.cc request_codec.cc request_limits.cc result_codec.cc slot.cc topology.cc upgrade.cc
-    traffic.cc
+    feed_stream.cc traffic.cc
   DEPS base
   USES absl::any_invocable absl::inlined_vector)
 

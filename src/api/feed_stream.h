@@ -18,6 +18,7 @@ struct KeysRead {
   Version newest;      // of the keys that were read so far
   std::string cursor;  // of the next page of keys
   bool is_complete = false;
+  std::optional<uint64_t> timeline = {};  // of `start`; see FeedBatch::timeline
 };
 
 struct FeedBatch {
@@ -33,6 +34,9 @@ struct FeedBatch {
   // Set with the end of each page of keys that the stream reads. `resolved` stands still until the last page.
   std::optional<KeysRead> keys_read = {};
   uint64_t caught_up = 0;  // see FeedStream::catch_up()
+  // The timeline of `resolved`, as in a Position; nullopt: not known. A primary that was cut off goes on making
+  // versions, so a version alone does not tell whether a failover has lost what the reader has seen.
+  std::optional<uint64_t> timeline = {};
 };
 // The batch is valid during the call.
 using TakeBatch = absl::AnyInvocable<void(const FeedBatch&)>;
@@ -50,7 +54,12 @@ class FeedStream {
   virtual uint64_t catch_up() { return 0; }
 };
 
-// Belongs to one loop.
+// Returns `stream` with a gap before each batch whose timeline differs from the one before. `timeline`: that of the
+// place at which the stream begins, if it is known.
+std::unique_ptr<FeedStream> with_gaps_between_timelines(std::unique_ptr<FeedStream> stream,
+                                                        std::optional<uint64_t> timeline = {});
+
+// Belongs to one loop. Its streams tell of a gap if the timeline changes under them.
 class FeedService {
  public:
   virtual ~FeedService() = default;

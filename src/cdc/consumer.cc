@@ -125,6 +125,7 @@ Result<bool> Consumer::acquire() {
 Status Consumer::read_state() {
   places_.clear();
   known_keyspace_.clear();
+  timeline_.reset();
   state_version_ = {};
   told_.clear();
   FLUX_TRY(const std::optional<StreamStore::Entry> entry, store_.get(key("state")));
@@ -145,6 +146,9 @@ Status Consumer::read_state() {
     return {ErrorCode::kCorruption, fmt::format("the state of stream '{}' cannot be decoded", options_.stream)};
   }
   known_keyspace_ = text(state, "/keyspace");
+  if (const json::value* const number = state.find_pointer("/timeline", error); number != nullptr) {
+    timeline_ = {.number = number->to_number<uint64_t>(error), .since = version_of(text(state, "/timeline_since"))};
+  }
   for (const json::value& sink : sinks->get_array()) places_[text(sink, "/name")] = text(sink, "/place");
   return {};
 }
@@ -168,7 +172,8 @@ Status Consumer::start() {
   if (least && version_of(*least) > version_of(journal_->end())) {
     FLUX_RETURN_IF_ERROR(journal_->restart(is_among_keys(*least) ? with_all_keys(*least) : *least));
   }
-  source_ = std::make_unique<Source>(cluster_, options_.keyspace, *journal_, [this](const Status& why) { lose(why); });
+  source_ = std::make_unique<Source>(cluster_, options_.keyspace, *journal_, timeline_,
+                                     [this](const Status& why) { lose(why); });
   // None of them may let the journal forget what another has yet to read.
   std::vector<std::unique_ptr<Journal::Reader>> readers;
   for (size_t i = 0; i < sinks.size(); ++i) readers.push_back(journal_->read());
@@ -272,6 +277,10 @@ std::string Consumer::state() const {
   json::object state{{"owner", identity_},      {"keyspace", options_.keyspace},
                      {"read", journal_->end()}, {"journal_bytes", journal_->bytes()},
                      {"paused", paused_},       {"sinks", std::move(sinks)}};
+  if (const std::optional<StreamTimeline> timeline = source_ != nullptr ? source_->timeline() : timeline_) {
+    state["timeline"] = timeline->number;
+    state["timeline_since"] = fmt::format("{}", timeline->since.value());
+  }
   if (source_ != nullptr) {
     state["gaps"] = source_->gaps();
     if (const std::string problem = source_->problem(); !problem.empty()) state["problem"] = problem;

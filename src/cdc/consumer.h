@@ -54,7 +54,7 @@ class Consumer {
   void obey();
   void tell_state();
   std::string state() const;
-  // Reads what the last owner has told: the keyspace, and where the sinks were.
+  // Reads what the last owner has told: the keyspace, the timeline, and where the sinks were.
   Status read_state();
   // Writes a key of the stream that only its owner changes, and updates `version`. kPrecondition: there is another
   // owner.
@@ -78,9 +78,10 @@ class Consumer {
   uint64_t renewals_ = 0;
   std::chrono::steady_clock::time_point renewed_;
   Version state_version_;
-  std::string told_;                     // the state that was told last
-  std::string known_keyspace_;           // of the stream; empty: it is new
-  std::map<std::string, Place> places_;  // of the sinks, by name
+  std::string told_;                        // the state that was told last
+  std::string known_keyspace_;              // of the stream; empty: it is new
+  std::map<std::string, Place> places_;     // of the sinks, by name
+  std::optional<StreamTimeline> timeline_;  // as the last owner has told it
   bool paused_ = false;
   std::unique_ptr<Journal> journal_;
   std::unique_ptr<Source> source_;

@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <boost/json.hpp>
 #include <utility>
 
@@ -20,13 +21,22 @@ std::string field(std::string_view data, std::string_view name) {
   return found != nullptr && found->is_string() ? std::string(found->get_string()) : std::string();
 }
 
+// For a place of an earlier timeline, any other number makes the node tell of the gap.
+std::optional<uint64_t> timeline_at(const Place& place, const std::optional<StreamTimeline>& known) {
+  if (!known || place.empty()) return std::nullopt;
+  return version_of(place) > known->since ? known->number : known->number + 1;
+}
+
 }  // namespace
 
-Source::Source(Cluster cluster, std::string keyspace, Journal& journal, std::function<void(const Status&)> failed)
+Source::Source(Cluster cluster, std::string keyspace, Journal& journal, std::optional<StreamTimeline> timeline,
+               std::function<void(const Status&)> failed)
     : cluster_(std::move(cluster)),
       keyspace_(std::move(keyspace)),
       journal_(journal),
       failed_(std::move(failed)),
+      timeline_at_end_(timeline_at(journal.end(), timeline)),
+      timeline_(timeline),
       thread_([this] { run(); }) {}
 
 void Source::stop() {
@@ -63,6 +73,20 @@ void Source::pause(bool on) {
 std::string Source::problem() const {
   const std::lock_guard lock(mutex_);
   return problem_;
+}
+
+std::optional<StreamTimeline> Source::timeline() const {
+  const std::lock_guard lock(mutex_);
+  return timeline_;
+}
+
+void Source::note_timeline(const client::WatchEvent& mark, Version before) {
+  if (!mark.timeline) return;
+  timeline_at_end_ = mark.timeline;
+  const std::lock_guard lock(mutex_);
+  if (timeline_ && timeline_->number == *mark.timeline) return;
+  timeline_ = {.number = *mark.timeline,
+               .since = timeline_ ? std::max(before + 1, version_of(mark.id)) - 1 : Version()};
 }
 
 void Source::set_problem(std::string problem) {
@@ -120,7 +144,8 @@ Status Source::follow(const env::Address& node) {
     journal_.wait_for_room();
   }
   FLUX_RETURN_IF_ERROR(note_wish());
-  const client::WatchRequest request{.keyspace = keyspace_, .from = journal_.end(), .snapshot = true};
+  const client::WatchRequest request{
+      .keyspace = keyspace_, .from = journal_.end(), .snapshot = true, .timeline = timeline_at_end_};
   FLUX_TRY(std::unique_ptr<client::WatchConnection> opened,
            client::WatchConnection::open(*cluster_.network, node, cluster_.login, request));
   const std::shared_ptr<client::WatchConnection> connection = std::move(opened);
@@ -148,14 +173,17 @@ Status Source::append(const std::vector<client::WatchEvent>& events) {
       lines += mark_line(event.name, event.id, keyspace_, field(event.data, "time"));
     } else if (event.name == "gap") {
       ++gaps_;
-      log::warn("changes are missing: the groups of '{}' have forgotten them -> all keys are read", keyspace_);
+      log::warn("changes are missing: the groups of '{}' have forgotten or lost them -> all keys are read", keyspace_);
       lines += gap_line(keyspace_);
     } else {
       lines += event.data;
     }
     lines += '\n';
   }
-  return lines.empty() ? Status() : journal_.append(lines);
+  const Version before = version_of(journal_.end());
+  if (!lines.empty()) FLUX_RETURN_IF_ERROR(journal_.append(lines));
+  for (const client::WatchEvent& event : events) note_timeline(event, before);
+  return {};
 }
 
 }  // namespace flux::cdc

@@ -6,6 +6,7 @@
 #include <functional>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <thread>
 
@@ -15,11 +16,18 @@
 
 namespace flux::cdc {
 
+// The timeline that a stream follows. Places do not name it, since archives store them.
+struct StreamTimeline {
+  uint64_t number = 0;
+  Version since;  // the places up to here are of an earlier one
+};
+
 class Source {
  public:
   // `failed` is called, on the source's thread, if the journal cannot be written any more. `journal` must outlive the
-  // source.
-  Source(Cluster cluster, std::string keyspace, Journal& journal, std::function<void(const Status&)> failed);
+  // source. `timeline`: what timeline() of the last owner has returned.
+  Source(Cluster cluster, std::string keyspace, Journal& journal, std::optional<StreamTimeline> timeline,
+         std::function<void(const Status&)> failed);
   ~Source() { stop(); }
   Source(const Source&) = delete;
   Source& operator=(const Source&) = delete;
@@ -36,6 +44,8 @@ class Source {
   uint64_t gaps() const { return gaps_; }
   // The newest problem; empty: there is none.
   std::string problem() const;
+  // nullopt: no node has told it yet.
+  std::optional<StreamTimeline> timeline() const;
 
  private:
   void run();
@@ -44,6 +54,8 @@ class Source {
   // Reads from one node until something ends it.
   Status follow(const env::Address& node);
   Status append(const std::vector<client::WatchEvent>& events);
+  // `before`: the version that the journal had reached without the mark.
+  void note_timeline(const client::WatchEvent& mark, Version before);
   void set_problem(std::string problem);
   // Waits for so long, or until stop().
   void wait(Micros time);
@@ -55,6 +67,7 @@ class Source {
   Journal& journal_;
   const std::function<void(const Status&)> failed_;
   std::atomic<uint64_t> gaps_ = 0;
+  std::optional<uint64_t> timeline_at_end_;  // of the journal; used by the thread only
 
   mutable std::mutex mutex_;
   std::condition_variable changed_;
@@ -63,6 +76,7 @@ class Source {
   bool paused_ = false;
   bool wants_all_keys_ = false;
   std::string problem_;
+  std::optional<StreamTimeline> timeline_;
   std::shared_ptr<client::WatchConnection> connection_;  // null: there is none
 
   std::thread thread_;  // comes last, because it uses the others

@@ -139,11 +139,13 @@ void FeedHub::Watcher::next(api::TakeBatch done) {
     own_reader_ = tail_->open({}, prefix_);
   } else if (is_first) {
     // Others read the feed already. So its place is known, and the caller can go on at once.
-    resolved_ = tail_->find(tail_->end() - 1)->batch.resolved;
-    return loop_.post([this, alive = lifetime_.watch()] {
-      if (*alive)
-        std::exchange(done_, nullptr)({.status = {}, .changes = {}, .memory = nullptr, .resolved = resolved_});
-    });
+    const api::FeedBatch& last = tail_->find(tail_->end() - 1)->batch;
+    resolved_ = last.resolved;
+    return loop_.post(lifetime_.guard([this, timeline = last.timeline] {
+      const api::FeedBatch place{
+          .status = {}, .changes = {}, .memory = nullptr, .resolved = resolved_, .timeline = timeline};
+      std::exchange(done_, nullptr)(place);
+    }));
   }
   if (own_reader_ == nullptr && place_ < tail_->first()) {
     FLUX_PROBE("a watcher of a feed is too slow to share its reader");
@@ -203,13 +205,13 @@ std::unique_ptr<FeedReader> FeedHub::open(api::KeyspaceRef keyspace, std::option
 }
 
 std::unique_ptr<api::FeedStream> FeedHub::read(api::KeyspaceRef keyspace, Version after, Version until) {
-  return open(keyspace, after, until);
+  return watch_prefix(keyspace, after, until, {});
 }
 
 std::unique_ptr<api::FeedStream> FeedHub::watch_keys(api::KeyspaceRef keyspace) {
-  return std::make_unique<FeedReader>(
+  return api::with_gaps_between_timelines(std::make_unique<FeedReader>(
       loop_, kv_, [this, keyspace] { return groups_(keyspace); },
-      FeedReader::Options{.keyspace = keyspace, .after = {}, .keys_only = true});
+      FeedReader::Options{.keyspace = keyspace, .after = {}, .keys_only = true}));
 }
 
 std::unique_ptr<api::FeedStream> FeedHub::watch(api::KeyspaceRef keyspace, std::optional<Version> after) {
@@ -218,12 +220,12 @@ std::unique_ptr<api::FeedStream> FeedHub::watch(api::KeyspaceRef keyspace, std::
 
 std::unique_ptr<api::FeedStream> FeedHub::watch_prefix(api::KeyspaceRef keyspace, std::optional<Version> after,
                                                        std::optional<Version> until, std::string_view prefix) {
-  if (after && until) return open(keyspace, after, *until, prefix);
+  if (after && until) return api::with_gaps_between_timelines(open(keyspace, after, *until, prefix));
   std::erase_if(tails_, [](const auto& each) { return each.second.expired(); });
   std::weak_ptr<Tail>& known = tails_[keyspace.id];
   std::shared_ptr<Tail> tail = known.lock();
   if (tail == nullptr) known = tail = std::make_shared<Tail>(*this, keyspace);
-  return std::make_unique<Watcher>(loop_, std::move(tail), after, prefix);
+  return api::with_gaps_between_timelines(std::make_unique<Watcher>(loop_, std::move(tail), after, prefix));
 }
 
 }  // namespace flux::client

@@ -95,6 +95,14 @@ void FeedReader::take(GroupId group, const api::ReadReply& reply, uint64_t catch
   }
   if (!reply.status.ok() || reply.items.size() != 1) return retry_later();
   auto page = std::make_shared<Page>();
+  if (reply.position.config != ConfigNum()) page->timeline = reply.position.timeline;
+  if (is_started_ && !timeline_) timeline_ = page->timeline;
+  if (is_started_ && page->timeline && page->timeline != timeline_) {
+    FLUX_PROBE("the timeline changes under a reader of a feed");
+    after_ = resolved_;
+    start_again();
+    return go_on();
+  }
   page->bytes = reply.items[0].value;
   Result<api::FeedPage> head = read_fields<api::FeedPage>(page->bytes, "a page of a feed");
   Result<std::vector<api::Change>> changes = head.ok() ? api::read_changes(head->changes) : head.status();
@@ -183,6 +191,15 @@ bool FeedReader::has_present_pages() {
   return all;
 }
 
+// Just after a recovery, some replicas know of it and others do not.
+bool FeedReader::agree_on_timeline() {
+  timeline_.reset();
+  for (const auto& [group, source] : sources_) timeline_ = std::max(timeline_, source.page->timeline);
+  return std::ranges::all_of(sources_, [this](const auto& each) {
+    return !each.second.page->timeline || each.second.page->timeline == timeline_;
+  });
+}
+
 bool FeedReader::try_to_start() {
   if (sources_.empty()) {
     for (const GroupId group : groups_()) {
@@ -193,8 +210,8 @@ bool FeedReader::try_to_start() {
   const bool has_all =
       std::all_of(sources_.begin(), sources_.end(), [](const auto& each) { return each.second.page != nullptr; });
   if (!has_all || !has_present_pages()) return false;
-  if (!covers_keyspace()) {
-    FLUX_PROBE("a reader of a feed begins while a shard is handed over");
+  if (!agree_on_timeline() || !covers_keyspace()) {
+    FLUX_PROBE("a reader of a feed begins while a shard is handed over, or a timeline begins");
     start_again();
     retry_later();
     return false;
@@ -235,6 +252,7 @@ void FeedReader::go_on() {
     return;
   batch_.caught_up = std::max(batch_.caught_up, caught_up);
   batch_.resolved = resolved_;
+  batch_.timeline = timeline_;
   deliver();
 }
 

@@ -4,6 +4,8 @@
 // overtake each other. Groups that have exchanged shards name each other, so the reader finds every group that has had
 // a part of the keyspace since it began; docs/design/0016-change-feeds.md explains why none is missed.
 //
+// The changes of a batch are of one timeline. api::with_gaps_between_timelines() tells of the gap when it changes.
+//
 // Owned by one loop.
 #pragma once
 
@@ -52,6 +54,7 @@ class FeedReader final : public api::FeedStream {
   struct Page {
     std::string bytes;
     api::FeedPage head;  // points into `bytes`
+    std::optional<uint64_t> timeline;
     std::vector<api::Change> changes;
     std::deque<std::string> joined_texts;  // the changes that were joined point into them
     size_t next = 0;                       // the first change that was not delivered yet
@@ -82,6 +85,7 @@ class FeedReader final : public api::FeedStream {
   bool try_to_start();
   bool covers_keyspace() const;
   bool has_present_pages();
+  bool agree_on_timeline();
   void go_on();
   Version least_through() const;
   // Moves changes of one page to batch_, as many as may be delivered now. Returns whether a page was finished or has
@@ -110,7 +114,8 @@ class FeedReader final : public api::FeedStream {
   api::TakeBatch next_;   // null: nobody waits
   api::FeedBatch batch_;  // the next one
   Version resolved_;
-  uint64_t catch_ups_ = 0;  // so far
+  std::optional<uint64_t> timeline_;  // of the pages since the start
+  uint64_t catch_ups_ = 0;            // so far
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 

@@ -17,7 +17,8 @@ namespace {
 class FeedWithSnapshot final : public api::FeedStream {
  public:
   FeedWithSnapshot(const LoopServices& services, api::KeyspaceRef keyspace, std::string prefix,
-                   std::optional<Version> after, std::optional<api::KeysRead> keys_read)
+                   std::optional<Version> after, std::optional<api::KeysRead> keys_read,
+                   std::optional<uint64_t> timeline)
       : services_(services),
         keyspace_(keyspace),
         prefix_(std::move(prefix)),
@@ -25,9 +26,11 @@ class FeedWithSnapshot final : public api::FeedStream {
                : after   ? State::kFollowing
                          : State::kBeginning),
         at_(std::move(keys_read).value_or(api::KeysRead())),
+        timeline_(timeline),
         feed_(watch(state_ == State::kReading ? at_.start : after)),
         collections_(*services.kv, keyspace),
-        after_(after.value_or(Version())) {}
+        after_(after.value_or(Version())),
+        told_timeline_(timeline) {}
 
   void next(api::TakeBatch done) override {
     FLUX_CHECK(done_ == nullptr);
@@ -45,13 +48,16 @@ class FeedWithSnapshot final : public api::FeedStream {
   };
 
   std::unique_ptr<api::FeedStream> watch(std::optional<Version> after) const {
-    return services_.feeds->watch_prefix(keyspace_, after, std::nullopt, prefix_);
+    return api::with_gaps_between_timelines(services_.feeds->watch_prefix(keyspace_, after, std::nullopt, prefix_),
+                                            timeline_);
   }
 
   void take(const api::FeedBatch& batch) {
     if (!batch.status.ok()) return give(batch);
+    timeline_ = batch.timeline;
     if (state_ == State::kBeginning) {
-      at_ = {.start = batch.resolved, .newest = batch.resolved, .cursor = {}};
+      const Version start = std::max(batch.resolved, gap_);
+      at_ = {.start = start, .newest = start, .cursor = {}};
       state_ = State::kReading;
       // The feed has passed this version in some groups. Those changes are needed, too.
       feed_ = watch(at_.start);
@@ -60,6 +66,7 @@ class FeedWithSnapshot final : public api::FeedStream {
     if (!batch.has_gap) return take_changes(batch);
     FLUX_PROBE("the keys are read anew after a gap in their feed");
     state_ = State::kBeginning;
+    gap_ = batch.resolved;
     feed_ = watch(std::nullopt);
     give({.status = {}, .changes = {}, .memory = nullptr, .resolved = {}, .has_gap = true});
   }
@@ -141,6 +148,10 @@ class FeedWithSnapshot final : public api::FeedStream {
     const bool has_all_keys = state_ == State::kFollowing && batch.resolved >= at_.newest;
     batch.resolved = has_all_keys ? std::max(batch.resolved, told_) : told_;
     told_ = batch.resolved;
+    // A client that comes back before it has the keys of a new timeline must be told of the gap again.
+    if (has_all_keys) told_timeline_ = timeline_;
+    batch.timeline = told_timeline_;
+    if (batch.keys_read) batch.keys_read->timeline = timeline_;
     std::exchange(done_, nullptr)(batch);
   }
 
@@ -148,12 +159,15 @@ class FeedWithSnapshot final : public api::FeedStream {
   const api::KeyspaceRef keyspace_;
   const std::string prefix_;
   State state_;
-  api::KeysRead at_;  // keys that have changed after its start are left out
+  api::KeysRead at_;                  // keys that have changed after its start are left out
+  std::optional<uint64_t> timeline_;  // of the feed's last batch
   std::unique_ptr<api::FeedStream> feed_;
   CollectionReader collections_;
-  const Version after_;  // the client had all changes up to here when it came
-  Version held_;         // the feed's resolved version, while collections are read between changes
-  Version told_;         // the last resolved version that the client got
+  const Version after_;                    // the client had all changes up to here when it came
+  Version held_;                           // the feed's resolved version, while collections are read between changes
+  Version told_;                           // the last resolved version that the client got
+  std::optional<uint64_t> told_timeline_;  // with told_
+  Version gap_;  // the keys that follow a gap must be later than what the client has seen before it
   api::TakeBatch done_;
   Lifetime lifetime_;
 };
@@ -162,8 +176,10 @@ class FeedWithSnapshot final : public api::FeedStream {
 
 std::unique_ptr<api::FeedStream> watch_with_snapshot(const LoopServices& services, api::KeyspaceRef keyspace,
                                                      std::string prefix, std::optional<Version> after,
-                                                     std::optional<api::KeysRead> keys_read) {
-  return std::make_unique<FeedWithSnapshot>(services, keyspace, std::move(prefix), after, std::move(keys_read));
+                                                     std::optional<api::KeysRead> keys_read,
+                                                     std::optional<uint64_t> timeline) {
+  return std::make_unique<FeedWithSnapshot>(services, keyspace, std::move(prefix), after, std::move(keys_read),
+                                            timeline);
 }
 
 }  // namespace flux::server

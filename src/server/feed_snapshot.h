@@ -18,9 +18,10 @@ namespace flux::server {
 // `resolved` stands still until the client has all keys. Until then `keys_read` tells where another stream can go on.
 //
 // Collections come with their elements (server/feed_snapshot_collections.h). A collection is also read after a change
-// that does not list its edits.
+// that does not list its edits. `timeline` is that of `after` or `keys_read`.
 std::unique_ptr<api::FeedStream> watch_with_snapshot(const LoopServices& services, api::KeyspaceRef keyspace,
                                                      std::string prefix, std::optional<Version> after,
-                                                     std::optional<api::KeysRead> keys_read);
+                                                     std::optional<api::KeysRead> keys_read,
+                                                     std::optional<uint64_t> timeline = {});
 
 }  // namespace flux::server

@@ -19,9 +19,10 @@ namespace {
 
 std::unique_ptr<api::FeedStream> open(const LoopServices& services, api::KeyspaceRef keyspace, const FeedPlace& place) {
   if (place.with_snapshot) {
-    return watch_with_snapshot(services, keyspace, place.prefix, place.after, place.keys_read);
+    return watch_with_snapshot(services, keyspace, place.prefix, place.after, place.keys_read, place.timeline);
   }
-  return services.feeds->watch_prefix(keyspace, place.after, place.until, place.prefix);
+  return api::with_gaps_between_timelines(
+      services.feeds->watch_prefix(keyspace, place.after, place.until, place.prefix), place.timeline);
 }
 
 // The limits of a feed that nobody has set. It must not take the room of the data: above --max-memory, or on a full

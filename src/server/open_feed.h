@@ -21,6 +21,7 @@ struct FeedPlace {
   std::optional<api::KeysRead> keys_read = {};  // goes on with the keys from here; REQUIRES: with_snapshot
   bool may_begin = true;                        // false: kPrecondition if the keyspace has no feed
   access::Client by = {};                       // for the audit stream, if the feed begins
+  std::optional<uint64_t> timeline = {};        // of `after` or `keys_read`, if the client has told it
 };
 
 // Begins the feed if the keyspace has none yet. Calls `done` now or later. kNotFound: there is no such keyspace.

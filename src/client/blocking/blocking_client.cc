@@ -137,7 +137,7 @@ Result<std::unique_ptr<Watch>> BlockingClient::watch(std::string_view keyspace, 
     return Status(ErrorCode::kInvalidArgument, "a watch cannot begin in the future");
   }
   auto watch = std::make_unique<Watch>(loop_, *ref, [this, ref = *ref, options = std::move(options)] {
-    return client_->watch(ref, options.after, options.prefix);
+    return api::with_gaps_between_timelines(client_->watch(ref, options.after, options.prefix), options.timeline);
   });
   FLUX_RETURN_IF_ERROR(watch->begin(patience_));
   return watch;

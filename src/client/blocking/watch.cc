@@ -59,7 +59,8 @@ Result<WatchBatch> Watch::next(Micros timeout) {
   std::unique_lock lock(mutex_);
   if (!wait_for_batch(lock, timeout)) {
     if (std::chrono::steady_clock::now() - asked_at_ >= kSilenceMax) return is_silent();
-    return WatchBatch{.changes = {}, .memory = nullptr, .resolved = resolved_, .keyspace = keyspace_};
+    return WatchBatch{
+        .changes = {}, .memory = nullptr, .resolved = resolved_, .keyspace = keyspace_, .timeline = timeline_};
   }
   if (!batch_->status.ok()) return batch_->status;
   api::FeedBatch batch = std::move(*batch_);
@@ -67,6 +68,7 @@ Result<WatchBatch> Watch::next(Micros timeout) {
   lock.unlock();
   ask();  // the next batch comes while the caller works
   resolved_ = batch.resolved;
+  timeline_ = batch.timeline;
   for (api::Change& change : batch.changes) {
     if (change.kind != api::ChangeKind::kClear) change.key = api::decoded_key(change.key);
   }
@@ -74,7 +76,8 @@ Result<WatchBatch> Watch::next(Micros timeout) {
                     .memory = std::move(batch.memory),
                     .resolved = resolved_,
                     .has_gap = batch.has_gap,
-                    .keyspace = keyspace_};
+                    .keyspace = keyspace_,
+                    .timeline = timeline_};
 }
 
 }  // namespace flux::client

@@ -28,6 +28,8 @@ struct WatchOptions {
   std::optional<Version> after = {};
   // Leaves out the changes of keys that do not begin with it.
   std::string prefix = {};
+  // The WatchBatch::timeline that came with `after`. Without it, a watch may miss the gap of a failover.
+  std::optional<uint64_t> timeline = {};
 };
 
 struct WatchBatch {
@@ -43,6 +45,8 @@ struct WatchBatch {
   // keeps a copy of the data must read it anew.
   bool has_gap = false;
   api::KeyspaceRef keyspace;
+  // The number of recoveries and failovers before `resolved`; keep the two together. nullopt: not known.
+  std::optional<uint64_t> timeline = {};
 
   // Whether a kClear has deleted the key, if the key's version was earlier.
   bool clears(const api::Change& change, std::string_view key) const;
@@ -79,6 +83,7 @@ class Watch {
   const api::KeyspaceRef keyspace_;
   std::unique_ptr<api::FeedStream> stream_;  // used on the loop only
   Version resolved_;
+  std::optional<uint64_t> timeline_;
   std::chrono::steady_clock::time_point asked_at_;  // when the stream was asked for the present batch
   std::mutex mutex_;
   std::condition_variable has_batch_;

@@ -11,6 +11,14 @@ namespace {
 // A node sends something at least every five seconds.
 constexpr Micros kConnectionSilenceMax = Millis(20'000);
 
+std::optional<uint64_t> timeline_in(std::string_view data) {
+  boost::system::error_code error;
+  const boost::json::value parsed = boost::json::parse(boost::json::string_view(data.data(), data.size()), error);
+  const boost::json::value* const found = error ? nullptr : parsed.find_pointer("/timeline", error);
+  const uint64_t timeline = found != nullptr ? found->to_number<uint64_t>(error) : 0;
+  return error ? std::nullopt : std::optional(timeline);
+}
+
 WatchEvent event_of(std::string_view lines) {
   WatchEvent event;
   while (!lines.empty()) {
@@ -21,6 +29,7 @@ WatchEvent event_of(std::string_view lines) {
     if (line.starts_with("data: ")) event.data = line.substr(6);
     lines.remove_prefix(std::min(end + 1, lines.size()));
   }
+  if (!event.id.empty()) event.timeline = timeline_in(event.data);
   return event;
 }
 
@@ -37,7 +46,9 @@ Result<std::unique_ptr<WatchConnection>> WatchConnection::open(env::Network& net
   add("from", request.from);
   add("until", request.until);
   if (request.snapshot) path += "&snapshot=yes";
-  socket->write(fmt::format("GET {} HTTP/1.0\r\nHost: {}\r\n{}\r\n", path, node.to_string(), authorization(login)));
+  std::string headers = authorization(login);
+  if (request.timeline) headers += fmt::format("Flux-Timeline: {}\r\n", *request.timeline);
+  socket->write(fmt::format("GET {} HTTP/1.0\r\nHost: {}\r\n{}\r\n", path, node.to_string(), headers));
   return std::unique_ptr<WatchConnection>(new WatchConnection(std::move(socket)));
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -17,6 +18,7 @@ struct WatchRequest {
   std::string from = {};
   std::string until = {};
   bool snapshot = false;
+  std::optional<uint64_t> timeline = {};  // of the event whose id is `from`
 };
 
 // One server-sent event.
@@ -24,6 +26,7 @@ struct WatchEvent {
   std::string_view name;
   std::string_view id;  // a later request can go on after it, with `from`; empty: not after this event
   std::string_view data;
+  std::optional<uint64_t> timeline = {};  // of `id`, if the node tells it
 };
 
 // For one thread.

@@ -118,6 +118,7 @@ class Follower {
   void take(const Event& event) {
     // The next attempt goes on from here.
     if (!event.id.empty()) wanted_.from = event.id;
+    if (event.timeline) wanted_.timeline = event.timeline;
     const bool is_mark = !event.id.empty() || event.name == "complete" || event.name == "error";
     if (!is_mark) is_done_ = event.name == "end" || !take_(event);
   }

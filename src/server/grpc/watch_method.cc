@@ -106,6 +106,7 @@ void read_on(const std::shared_ptr<Watch>& watch) {
     self->told = batch.resolved;
     response.set_resolved(batch.resolved.value());
     response.set_gap(batch.has_gap);
+    if (batch.timeline) response.set_timeline(*batch.timeline);
     send(*self->call, response);
     self->call->when_writable([self] { read_on(self); });
   });
@@ -128,7 +129,8 @@ void watch_keys(const proto::WatchRequest& request, const LoopServices& services
                         .after = after,
                         .with_snapshot = request.snapshot(),
                         .prefix = request.prefix(),
-                        .by = context_of(*call).principal->client()};
+                        .by = context_of(*call).principal->client(),
+                        .timeline = after && request.has_timeline() ? std::optional(request.timeline()) : std::nullopt};
   open_feed(services, place, [watch](Result<std::unique_ptr<api::FeedStream>> stream) {
     if (!stream.ok()) return fail(*watch->call, stream.status());
     watch->stream = std::move(stream).value();

@@ -63,9 +63,8 @@ class Events : public std::enable_shared_from_this<Events> {
     if (batch.keys_read) tell_keys_read(*batch.keys_read);
     if (batch.resolved > told_ && (!text_.empty() || now >= tell_resolved_at_)) {
       // A client that comes back with the id misses nothing.
-      text_ += fmt::format("id: {}\n", batch.resolved.value());
-      append("resolved",
-             {{"resolved", fmt::format("{}", batch.resolved.value())}, {"time", time_text(wall_of(batch.resolved))}});
+      const std::string id = fmt::format("{}", batch.resolved.value());
+      append_place("resolved", id, batch.timeline, {{"resolved", id}, {"time", time_text(wall_of(batch.resolved))}});
       tell_resolved_at_ = now + kTellResolved;
       told_ = batch.resolved;
     }
@@ -108,8 +107,13 @@ class Events : public std::enable_shared_from_this<Events> {
                                  {"version", start},
                                  {"time", time_text(wall_of(place.start))}});
     }
-    text_ += fmt::format("id: {}\n", keys_read_text(place));
-    append("progress", {{"start", start}});
+    append_place("progress", keys_read_text(place), place.timeline, {{"start", start}});
+  }
+
+  void append_place(std::string_view event, std::string_view id, std::optional<uint64_t> timeline, json::object data) {
+    if (timeline) data["timeline"] = *timeline;
+    text_ += fmt::format("id: {}\n", id);
+    append(event, data);
   }
 
   void end(const Status& why) {
@@ -151,6 +155,12 @@ Status set_begin(const Request& request, FeedPlace& place) {
   FLUX_TRY(const std::optional<std::string> last, request.header("Last-Event-ID"));
   const auto from = request.query.find("from");
   if (!last && from == request.query.end()) return {};
+  FLUX_TRY(const std::optional<std::string> timeline, request.header("Flux-Timeline"));
+  if (timeline) {
+    const std::optional<int64_t> number = parse_integer(*timeline);
+    if (!number || *number < 0) return invalid_argument("Flux-Timeline is not the timeline of an event, such as 0");
+    place.timeline = static_cast<uint64_t>(*number);
+  }
   const std::string& text = last ? *last : from->second;
   place.keys_read = parse_keys_read(text);
   if (place.keys_read) return {};
