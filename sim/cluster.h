@@ -164,7 +164,7 @@ class Cluster {
 
  private:
   struct Host {
-    ByteBudget waiting_bytes{budget(256_MiB)};  // requests in the node outlive the doors
+    ByteBudget waiting_bytes{waiting_budget(256_MiB)};  // requests in the node outlive the doors
     std::unique_ptr<env::testing::FakeFs> fs = std::make_unique<env::testing::FakeFs>();
     std::deque<std::unique_ptr<env::testing::FakeFs>> images;
     Clock clock;

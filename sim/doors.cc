@@ -18,7 +18,7 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
   using server::resp::Door;
   for (size_t i = 0; i < loops.size(); ++i) {
     feeds_.push_back(std::make_unique<client::FeedHub>(
-        *loops[i], node.kv(i), std::bind_front(&api::AdminService::groups_of, &node.admin(i)), budget(8_MiB)));
+        *loops[i], node.kv(i), std::bind_front(&api::AdminService::groups_of, &node.admin(i)), waiting_budget(8_MiB)));
     services_.push_back({.loop = loops[i],
                          .kv = &node.kv(i),
                          .admin = &node.admin(i),

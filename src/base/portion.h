@@ -15,6 +15,6 @@ inline size_t portion(size_t usual, size_t least = 1) { return std::max(usual >>
 
 // The same for the bytes that may wait for a slow reader or link, so that a simulated node meets overload.
 inline constinit thread_local unsigned budget_halvings = 0;
-inline size_t budget(size_t usual) { return std::max(usual >> budget_halvings, std::min<size_t>(usual, 256)); }
+inline size_t waiting_budget(size_t usual) { return std::max(usual >> budget_halvings, std::min<size_t>(usual, 256)); }
 
 }  // namespace flux

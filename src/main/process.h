@@ -94,12 +94,12 @@ class NodeProcess {
   DoorTimes times_;
   std::unique_ptr<node::ProcessMeter> meter_;
   std::unique_ptr<observe::RequestLog> requests_;
+  ByteBudget waiting_bytes_{1_GiB};  // of all clients; requests in the node outlive the doors
   std::unique_ptr<node::Node> node_;
   std::unique_ptr<node::ForeignPeers> foreign_peers_;
   std::unique_ptr<server::access::Access> access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;  // one for each loop
   std::deque<server::PacedKv> paced_;                    // likewise
-  ByteBudget waiting_bytes_{1_GiB};                      // of all clients
   std::unique_ptr<server::resp::Door> resp_;
   std::unique_ptr<server::http::Door> http_;
   std::unique_ptr<server::wire::Door> wire_;  // null: there is no --listen-wire

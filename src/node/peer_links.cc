@@ -75,7 +75,7 @@ void PeerLinks::multicast(std::span<const NodeId> nodes, std::string_view messag
     Links* const links = links_to(peer);
     if (links == nullptr) continue;
     Link& link = use(peer, *links, net::Channel::kEntries);
-    if (link.link->unsent_bytes() + link.early_bytes > budget(kLinkBytesMax / 2)) {
+    if (link.link->unsent_bytes() + link.early_bytes > waiting_budget(kLinkBytesMax / 2)) {
       FLUX_PROBE("a node does not take published messages fast enough");
       continue;
     }

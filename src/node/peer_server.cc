@@ -37,7 +37,7 @@ class Answer {
 
   void operator()(std::string body) const { send(std::move(body), SIZE_MAX); }
   // Answers a read, unless the other node has much to take already. Then that node tries again later.
-  void read(std::string body) const { send(std::move(body), budget(kUnsentBytesMax)); }
+  void read(std::string body) const { send(std::move(body), waiting_budget(kUnsentBytesMax)); }
   void status(const Status& status) const {
     std::string body;
     encode_status(body, status);

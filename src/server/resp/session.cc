@@ -165,7 +165,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     size_t size = 0;
     const Parsed parsed = parser_.parse(data.substr(consumed), size);
     if (parsed == Parsed::kIncomplete) {
-      if (!replies_.is_budget_exceeded() || data.size() - consumed <= budget(kPartBytesMax)) break;
+      if (!replies_.is_budget_exceeded() || data.size() - consumed <= waiting_budget(kPartBytesMax)) break;
       FLUX_PROBE("the clients of a node send and ask for more than it can hold");
       current_.touch = {};
       close_after_reply();

@@ -243,7 +243,7 @@ void PubSub::publish_soon(const MessagePtr& message) {
 }
 
 void PubSub::pass_on(Part& part, const MessagePtr& message) {
-  if (part.waiting_bytes > budget(kWaitingBytesMax) && !message->is_event) {
+  if (part.waiting_bytes > waiting_budget(kWaitingBytesMax) && !message->is_event) {
     FLUX_PROBE("a loop of a node does not keep up with published messages");
     ++part.dropped;
     return;
