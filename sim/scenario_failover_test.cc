@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 
 #include "api/errors.h"
+#include "api/slot.h"
 #include "base/testing/expect_probe.h"
 #include "ledger.h"
 #include "scenario_standbys.h"
@@ -319,6 +320,66 @@ TEST(Failover, P14_failover_during_a_move_loses_no_old_key) {
       for (size_t stage = 0;; ++stage) {
         SCOPED_TRACE(fmt::format("{}, stage {}, group {} lags", to_string(mode), stage, lagging));
         if (!fail_over_in_a_move(mode, stage, lagging)) break;
+      }
+    }
+  }
+}
+
+enum class Missed : uint8_t { kKeyspace, kSplitOfShard, kKeyspaceOfShard };
+
+// The standby stops hearing one group, which then gets a change of shards, and begins a move. Returns false if the move
+// waits for the standby before this stage.
+bool fail_over_behind_a_move(GroupId lagging, Missed missed, size_t stage) {
+  Sites sites(stage, {.groups = 2});
+  Ledger old_keys(sites, {0}, Millis(1));
+  sites.pass(Millis(60));
+  old_keys.rest();
+  sites.wait_in_step();
+  sites.network().set_tap([&](Passing& passing) { return keep_out(passing, lagging, NodeId(2)); });
+  const auto config = [&] { return sites.cluster_state(0)->config; };
+  ShardId shard = shards_of(sites, 0, kOne).front();
+  EXPECT_EQ(sites.change(0, api::CreateKeyspace{.name = "new", .split_at = {}}).status.to_string(), "ok");
+  sites.pass(Millis(3'000));
+  if (missed == Missed::kSplitOfShard) {
+    const std::string cut = api::slot_start(static_cast<uint16_t>(api::slot_of(key_of(sites, kOne)).value()));
+    const api::SplitShard split{.shard = keyspace(sites, 0).lookup(cut).id, .at = cut};
+    EXPECT_EQ(sites.change(0, split).status.to_string(), "ok");
+    shard = split.shard;
+    sites.pass(Millis(3'000));
+  }
+  if (missed == Missed::kKeyspaceOfShard)
+    shard = std::ranges::find(config()->keyspace("new")->shards, kOne, &ctrl::Shard::group)->id;
+  begin_move(sites, shard, kTwo);
+  const auto seen = [&] {
+    return std::tuple(config()->place(shard).shard->group, state_at(sites, 0, kOne, shard),
+                      state_at(sites, 0, kTwo, shard));
+  };
+  bool has_stage = true;
+  for (size_t passed = 0; passed < stage && has_stage; ++passed) {
+    const auto before = seen();
+    const MonoTime end = sites.world().now() + Millis(2'000);
+    sites.until([&] { return seen() != before || sites.world().now() >= end; });
+    has_stage = seen() != before;
+  }
+  sites.lose_first_site();
+  sites.network().set_tap(nullptr);
+  const Result<RecoveryReport> report = sites.fail_over({1}, Loss::kAccepted);
+  EXPECT_EQ(outcome(report), "serves");
+  if (!report.ok()) return has_stage;
+  sites.expect_voters({1});
+  old_keys.expect_all(1);
+  EXPECT_EQ(state_at(sites, 1, sites.cluster_state(1)->config->place(shard).shard->group, shard),
+            kv::ShardState::kServing);
+  return has_stage;
+}
+
+TEST(Failover, a_group_that_has_lost_a_change_of_shards_completes_a_move) {
+  const testing::ExpectProbe reached("a group makes up for lost configurations before a hand-over");
+  for (const GroupId lagging : {kOne, kTwo}) {
+    for (const Missed missed : {Missed::kKeyspace, Missed::kSplitOfShard, Missed::kKeyspaceOfShard}) {
+      for (size_t stage = 0;; ++stage) {
+        SCOPED_TRACE(fmt::format("group {} lags, case {}, stage {}", lagging, static_cast<int>(missed), stage));
+        if (!fail_over_behind_a_move(lagging, missed, stage)) break;
       }
     }
   }

@@ -8,6 +8,7 @@
 #include <set>
 
 #include "base/log.h"
+#include "base/probe.h"
 #include "kv/config_cuts.h"
 #include "node/control/standby_changes.h"
 
@@ -196,6 +197,9 @@ void GroupReconciler::note_configuring(ConfigNum num, const Status& status) {
 
 // Returns the group's part of the newest configuration: the shards that it owns, and those that it gives away. There is
 // no later change of its shards, because the controller waits until the group has settled this one.
+//
+// After a failover the group may lack earlier configurations, and with them a shard that it is to give away. Then this
+// returns the group's part before the hand-over.
 kv::ApplyConfig GroupReconciler::next_configuration(ConfigNum num) const {
   const ClusterState& cluster_state = *host_.cluster_state();
   const GroupId self = replica_.id();
@@ -212,11 +216,18 @@ kv::ApplyConfig GroupReconciler::next_configuration(ConfigNum num) const {
     const auto found = moves.find(shard);
     return found != moves.end() && found->second->*side == self ? found->second : nullptr;
   };
+  const ConfigNum settled = cluster_state.progress.at(self).settled;
+  const bool is_behind = !moves.empty() && replica_.state_machine().config_num() < settled;
+  if (is_behind) {
+    FLUX_PROBE("a group makes up for lost configurations before a hand-over");
+    next.num = settled;
+  }
   std::set<ShardId> owned;
   for (const auto& [id, keyspace] : cluster_state.config->keyspaces) {
     for (size_t at = 0; at < keyspace.shards.size(); ++at) {
       const ctrl::Shard& shard = keyspace.shards[at];
-      if (shard.group != self) continue;
+      const auto moved = moves.find(shard.id);
+      if ((is_behind && moved != moves.end() ? moved->second->from : shard.group) != self) continue;
       owned.insert(shard.id);
       const ctrl::MoveShard* move = handed_over(shard.id, &ctrl::MoveShard::to);
       api::KeyRange range = keyspace.encoded_range(at);

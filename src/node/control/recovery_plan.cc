@@ -62,20 +62,16 @@ std::optional<ShardState> state_of(const ReplicaSurvey& replica, ShardId shard) 
 }
 
 // Whether a group that has only applied an old configuration can apply the newest one. It can make, split, merge and
-// drop shards by itself, but no shard may have come to it or left it since, or be about to.
+// drop shards by itself, but no shard may have come to it or left it in a configuration that it has settled. A later
+// hand-over is still open, and tear_of_hand_over() judges it.
 bool can_catch_up(const ctrl::State& state, GroupId id, ConfigNum applied) {
-  for (const auto& [number, plan] : state.plans) {
-    for (const ctrl::Step& step : plan.steps) {
-      if (step.under_way() && std::holds_alternative<ctrl::MoveShard>(step.task) && step.touches(id)) return false;
-    }
-  }
   const Result<ctrl::Config> config = state.history.query(applied);
   if (!config.ok()) return false;
   std::map<ShardId, GroupId> owners;
   for (const auto& [keyspace_id, keyspace] : config->keyspaces) {
     for (const ctrl::Shard& shard : keyspace.shards) owners[shard.id] = shard.group;
   }
-  for (ConfigNum num = applied + 1; num <= state.config().num; ++num) {
+  for (ConfigNum num = applied + 1; num <= state.progress_of(id).settled; ++num) {
     const ctrl::ConfigDelta delta = state.history.change_to(num);
     for (const ctrl::KeyspaceDelta& keyspace : delta.keyspaces) {
       for (const ctrl::Shard& shard : keyspace.put) {
