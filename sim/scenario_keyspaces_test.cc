@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "api/keyspace.h"
+#include "base/testing/expect_probe.h"
 #include "scenario_shards.h"
 
 namespace flux::sim {
@@ -237,6 +238,18 @@ TEST_F(ScenarioKeyspaces, a_dropped_keyspace_is_gone) {
 }
 
 // FLUSHDB and FLUSHALL with keyspaces that are spread over several groups.
+TEST_F(ScenarioKeyspaces, a_group_that_is_asked_again_for_its_count_is_counted_once) {
+  const testing::ExpectProbe reached("a read for one group is sent again");
+  start(with(3, 1, 3));
+  for (int i = 0; i < 30; ++i) put({}, fmt::format("k{}", i), "v");
+  int resets = 2;
+  nodes->network().set_tap([&](Passing& passing) {
+    return is(passing, node::PeerMessage::kRoutedRead) && resets-- > 0 ? Fate::kReset : Fate::kPass;
+  });
+  EXPECT_EQ(count({}), 30U);
+  nodes->network().set_tap(nullptr);
+}
+
 TEST_F(ScenarioKeyspaces, one_is_emptied_or_all) {
   start(with(2, 3, 4));
   const api::KeyspaceRef ordered = create({.name = "ordered", .kind = "range", .split_at = {"k5"}});

@@ -111,7 +111,9 @@ void GroupReads::count(const api::ReadRequest& request, MonoTime deadline, api::
       merge(gather->reply, gather->positions, answer);
       if (--gather->left == 0) gather->done(gather->reply);
     };
-    routing_.send(group, WaitingRead(request, std::move(back), deadline));
+    WaitingRead part(request, std::move(back), deadline);
+    part.bound = group;
+    routing_.send(group, std::move(part));
   }
 }
 

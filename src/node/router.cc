@@ -475,6 +475,12 @@ void Router::route(WaitingRead read) {
   if (map.empty()) return reroute(std::move(read));
   const api::ReadRequest request = read.view(read_keys_);
   if (is_dropped(request.keyspace)) return read.done({.status = api::dropped_keyspace()});
+  if (const GroupId bound = read.bound; bound != kNoGroup) {
+    FLUX_PROBE("a read for one group is sent again");
+    const ctrl::Group* const group = worker_.cluster_state()->config->group(bound);
+    if (group != nullptr && group->alive()) return send(bound, std::move(read));
+    return read.done({.served = api::Consistency::kLinearizable, .age = Millis(0)});  // it has no keys any more
+  }
   const auto keep = [&] { return std::make_shared<WaitingRead>(std::move(read)); };
   const auto send_to_named = [&](GroupId id) {
     const ctrl::Group* const group = worker_.cluster_state()->config->group(id);

@@ -160,8 +160,9 @@ struct WaitingRead : api::OwnedRead {
 
   api::ReadDone done;
   MonoTime deadline;
-  bool may_reroute = true;  // as in WriteWaiter
-  bool is_long = false;     // it has taken too long for the loop
+  GroupId bound = kNoGroup;  // for one group's part of a count: that group
+  bool may_reroute = true;   // as in WriteWaiter
+  bool is_long = false;      // it has taken too long for the loop
   uint32_t attempts = 0;
   api::Stages stages;
   RequestSlots::Slot slot;  // while the read waits in a replica
