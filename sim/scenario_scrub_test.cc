@@ -302,17 +302,21 @@ TEST(Scrub, ARepairDoesNotStopASurvivorsControllerDuringAFailover) {
 
 TEST(Scrub, TheLastVoterServesAlthoughADisasterHasTakenAllSourcesOfItsRepair) {
   const testing::ExpectProbe reached("a last voter has no source for its repair");
-  Scrubbed nodes(8);
-  nodes.make_leader(0, kControlGroup);
-  spoil(nodes, 2);
-  ASSERT_TRUE(nodes.change(0, api::RequestScrub{kDataGroup}).status.ok());
-  ASSERT_TRUE(nodes.until([&] { return !record_at(nodes, 2).wrong.empty(); }));
-  nodes.crash(0);
-  nodes.crash(1);
-  nodes.pass(Millis(20'000));
-  ASSERT_EQ(outcome(run_recovery(nodes, {2}, {})), "serves");
-  nodes.pass(Millis(10'000));
-  EXPECT_EQ(nodes.put(2, "k", "v").to_string(), "ok");
+  for (const GroupId group : {kDataGroup, kControlGroup}) {
+    SCOPED_TRACE(group.value());
+    Scrubbed nodes(8);
+    nodes.make_leader(0, kControlGroup);
+    spoil(nodes, 2, group);
+    ASSERT_TRUE(nodes.change(0, api::RequestScrub{group}).status.ok());
+    ASSERT_TRUE(nodes.until([&] { return !record_at(nodes, 2, group).wrong.empty(); }));
+    nodes.crash(0);
+    nodes.crash(1);
+    nodes.pass(Millis(20'000));
+    ASSERT_EQ(outcome(run_recovery(nodes, {2}, {})), "serves");
+    nodes.pass(Millis(10'000));
+    EXPECT_EQ(nodes.put(2, "k", "v").to_string(), "ok");
+    EXPECT_TRUE(nodes.replica(2, group).running());
+  }
 }
 
 TEST(Scrub, TheControllersOnlyVoterIsRepairedAlthoughItsSourceHasMissedTheVerdict) {

@@ -164,8 +164,13 @@ class Service final : public UpkeepService {
   // A disaster may have taken all trusted replicas. A stopped last voter could not even be compared again.
   bool is_last_voter_without_source(GroupId group) const {
     const ctrl::Group* const known = cluster().config->group(group);
-    return known != nullptr && known->voters.size() == 1 && known->voters.contains(self_) &&
-           sources_of(group, true).empty();
+    const auto is_other_voter = [this](const auto& each) {
+      return each.first != self_ && each.second.state != ctrl::NodeState::kRemoved &&
+             cluster().topology->votes(each.first);
+    };
+    const bool is_last = group == kControlGroup ? std::ranges::none_of(cluster().config->nodes, is_other_voter)
+                                                : known != nullptr && known->voters == std::set{self_};
+    return is_last && sources_of(group, true).empty();
   }
 
   void send(NodeId node, const Call& call, api::CallDone done) {
@@ -209,15 +214,13 @@ class Service final : public UpkeepService {
       // The operator's decision may need this node's vote.
       if (group == kControlGroup && awaits_operator(group)) return pause(task);
       const ctrl::Group* const known = cluster().config->group(group);
+      const ConfigNum born = known != nullptr ? known->born : ConfigNum();
       if (is_last_voter_without_source(group)) {
         FLUX_PROBE("a last voter has no source for its repair");
-        resume(group, known->born);
+        resume(group, born);
         return pause(task);
       }
-      task = {.stage = Task::Stage::kRepairing,
-              .is_waiting = true,
-              .born = known != nullptr ? known->born : ConfigNum(),
-              .checked = verdict_on(group)->index};
+      task = {.stage = Task::Stage::kRepairing, .is_waiting = true, .born = born, .checked = verdict_on(group)->index};
       advance(group, task);
     });
   }
