@@ -243,6 +243,27 @@ TEST_F(ScenarioRestore, undo_says_when_the_log_ends_in_the_middle_of_a_flush) {
   EXPECT_TRUE(restore(*site, live({.at = before, .group = missing, .until_flush = true})).value().is_partial);
 }
 
+TEST_F(ScenarioRestore, undo_says_when_the_log_begins_in_the_middle_of_a_flush) {
+  start();
+  put_many("k", 100);
+  const node::ClusterStatePtr known = site->nodes.cluster_state(0);
+  const ctrl::Keyspace& flushed = *known->config->keyspace(api::kDefaultKeyspaceId);
+  const auto flush_in = [&](GroupId group) {
+    for (size_t at = 0; at < flushed.shards.size(); ++at) {
+      if (flushed.shards[at].group != group) continue;
+      const api::KeyRange range = flushed.encoded_range(at);
+      ASSERT_TRUE(site->nodes.write(0, {api::DeleteRange{.start = range.start, .end = range.end}}).status.ok());
+    }
+  };
+  flush_in(kOne);
+  const auto agent = make_agent(kFollowing);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  flush_in(kTwo);
+  ASSERT_TRUE(run(*agent, Millis(500)).ok());
+  const backup::Restored done = restore(*site, live({.until_flush = true})).value();
+  EXPECT_TRUE(done.is_partial && done.stored > 0 && done.stored < 100) << done.stored;
+}
+
 TEST_F(ScenarioRestore, live_restore_keeps_or_replaces_and_deletes_nothing) {
   start();
   put("a:1", "old"), put("a:2", "old"), put("b:1", "old");

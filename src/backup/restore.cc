@@ -160,7 +160,8 @@ class Restoration {
   }
 
   bool may_lack_keys() const {
-    if (plan_.has_whole_flush && replay_.has_kept_its_groups()) return false;
+    const bool has_end = plan_.has_whole_flush && replay_.has_kept_its_groups();
+    if (has_end && !plan_.may_lack_start) return false;
     // The keys of one flush do not stand in for those of another.
     const std::vector<Flush>& flushes = plan_.flushes;
     std::vector<KeyRanges> present(flushes.size());
@@ -170,12 +171,17 @@ class Restoration {
       present[number].add(slice.range);
     }
     if (!plan_.replay.undoes_all) present.resize(1);
-    return !std::ranges::all_of(present, [this](const KeyRanges& each) { return has_all_keys(each); });
+    if (has_end) return !has_all_keys(present.front(), Keyspaces::kFlushed);
+    return !std::ranges::all_of(present, [this](const KeyRanges& each) { return has_all_keys(each, Keyspaces::kAll); });
   }
 
-  bool has_all_keys(KeyRanges present) const {
+  enum class Keyspaces : uint8_t { kAll, kFlushed };
+  bool has_all_keys(KeyRanges present, Keyspaces which) const {
     for (const auto& [id, keyspace] : source_.keyspaces) {
-      if (!is_wanted(keyspace)) continue;
+      const api::KeyRange range = api::keyspace_range(keyspace.ref());
+      const api::KeyRange whole = bounded(range.start, range.end);
+      const bool is_spared = KeyRanges(present).add(whole) == std::vector{whole};
+      if (!is_wanted(keyspace) || (which == Keyspaces::kFlushed && is_spared)) continue;
       for (size_t at = 0; at < keyspace.shards.size(); ++at) {
         if (options_.group && keyspace.shards[at].group != *options_.group) continue;
         const api::KeyRange shard = keyspace.encoded_range(at);

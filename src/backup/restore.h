@@ -37,6 +37,7 @@ struct RestorePlan {
   std::vector<std::string> caches;  // the keyspaces that get keys, and evict others
   std::vector<std::string> stores;  // the etcd stores without data that a whole restore may replace
   bool may_lack_flush = false;      // a later one may have followed the end of the stored log
+  bool may_lack_start = false;      // some groups may have carried out the first one before the stored log begins
 };
 
 // The api::OpenRestore::cut of a whole restore (docs/formats/backup.md).

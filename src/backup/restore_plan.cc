@@ -259,6 +259,7 @@ Result<LinkNumber> choose_flushes(const Repository& repository, const ctrl::Stat
   }
   plan.replay.undoes_all = !options.at;
   plan.has_whole_flush = plan.replay.flushes_through <= span->last.link;
+  plan.may_lack_start = plan.flushes.front().time < span->first.time + kRepeatedFlushMs;
   return cut;
 }
 
