@@ -126,7 +126,7 @@ Draws draw(uint64_t seed, const std::set<Feature>& without) {
   draws.knobs.has_settings = draws.features.has(kQuotas);
   draws.features.set(kEtcd, rng.chance(0.2) && !without.contains(kEtcd));
   draws.knobs.has_etcd = draws.features.has(kEtcd);
-  // The chunks of a store are larger, and after an outage those that were sent again share an entry.
+  // The chunks of a store are larger.
   if (draws.knobs.has_etcd) draws.knobs.node.wal_segment_bytes += 64_KiB;
   draws.features.set(kSmallBudgets, rng.chance(0.2) && !without.contains(kSmallBudgets));
   if (draws.features.has(kSmallBudgets)) {

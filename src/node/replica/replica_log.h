@@ -38,6 +38,8 @@ class ReplicaLog final : public raft::LogReader {
   // The references must outlive the log.
   ReplicaLog(ReplicaContext& replica, wal::Wal& wal) : replica_(replica), host_(replica.host()), wal_(wal) {}
 
+  size_t entry_bytes_max() const { return wal_.entry_bytes_max(); }
+
   // Returns what the core needs to go on from the state `base`. Halts the replica if the log is damaged. See
   // Replica::start() for the arguments.
   Result<raft::Restore> open(const raft::SnapshotMeta& base, bool promised, Term last_term_of_version_0);

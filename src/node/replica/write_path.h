@@ -209,7 +209,8 @@ class WritePath {
   Evictor& evictor_;
   const Reads reads_;
 
-  WriteQueue queue_;
+  // Only a simulated log has such small segments that they set the limit.
+  WriteQueue queue_{std::min(api::kEntryBytesTarget, log_.entry_bytes_max() / 2)};
   WaitGate gate_;
   WorkEstimate work_{state_machine_};
   QuotaGuard quotas_{replica_};

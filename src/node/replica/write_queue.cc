@@ -16,7 +16,7 @@ constexpr size_t kReservedWritesMax = 1'024;
 // --- Gathered --------------------------------------------------------------------------------------------------------
 
 Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::string&)> append) {
-  const bool is_new = gathered_.empty() || gathered_.back().bytes.size() >= api::kEntryBytesTarget ||
+  const bool is_new = gathered_.empty() || gathered_.back().bytes.size() >= entry_bytes_target_ ||
                       gathered_.back().work_bytes + waiter.work.bytes > api::kEntryWorkTarget;
   if (is_new) {
     EntryDraft& draft = gathered_.emplace_back();

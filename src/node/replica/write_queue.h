@@ -31,6 +31,9 @@ namespace flux::node {
 
 class WriteQueue {
  public:
+  // Requests share an entry until it has this size.
+  explicit WriteQueue(size_t entry_bytes_target = api::kEntryBytesTarget) : entry_bytes_target_(entry_bytes_target) {}
+
   // Adds a request to the entry under construction. `append` writes the encoded request behind the bytes it is given.
   // If it fails, nothing is added and the caller keeps the waiter.
   Status gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::string&)> append);
@@ -40,7 +43,7 @@ class WriteQueue {
   size_t next_entry_writes() const { return gathered_.front().waiters.size(); }
   uint64_t next_write_number() const { return gathered_.front().waiters.front().number; }
   bool is_next_entry_full() const {
-    return next_entry_bytes() >= api::kEntryBytesTarget || (gathered_.size() > 1 && gathered_.front().work_bytes > 0);
+    return next_entry_bytes() >= entry_bytes_target_ || (gathered_.size() > 1 && gathered_.front().work_bytes > 0);
   }
   // The bytes that the oldest entry may add by copies.
   size_t next_entry_copies() const { return gathered_.front().copies ? gathered_.front().work_bytes : 0; }
@@ -129,6 +132,7 @@ class WriteQueue {
   void check_invariants() const;
 
  private:
+  const size_t entry_bytes_target_;
   // Visits the writes that wait for the log or for the leader.
   void for_each_in_line(absl::FunctionRef<void(WriteWaiter&)> visit);
 
