@@ -18,7 +18,8 @@ class Hoarder final : public Actor {
   void prepare() override {
     insist("a keyspace to fill",
            [this] { return change(api::CreateKeyspace{.name = kHoardKeyspace, .shards = 2}).ok(); });
-    const double small_share = rng_.chance(0.7) ? 1 : 0.5;
+    // Guarantees: a leader of cluster version 2 knows only its own disk.
+    const double small_share = rng_.chance(0.7) || cluster_.knobs().node.newest_version < kVersion3 ? 1 : 0.5;
     for (size_t host = 0; host < cluster_.hosts(); ++host) {
       if (rng_.chance(small_share) && !is_installing(host))
         cluster_.fs(host).set_capacity(capacity_ + rng_.below(room_ / 10));
