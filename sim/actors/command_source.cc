@@ -238,6 +238,8 @@ std::optional<DrawnCommand> CommandSource::draw_row(size_t place) {
     const types::Parsed parsed = types::parse(*row.parser, words, WallMillis(1), 0);
     const auto is_own = [&](std::string_view key) { return command.keys.contains(std::string(key)); };
     if (!parsed.error.empty() || !std::ranges::all_of(parsed.keys, is_own)) continue;
+    // The name of a key may have been drawn for the place of a value.
+    std::erase_if(command.keys, [&](const std::string& key) { return std::ranges::count(parsed.keys, key) == 0; });
     command.may_write = parsed.writes();
     command.may_block = parsed.blocking.has_value();
     return command;
