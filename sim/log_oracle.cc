@@ -93,7 +93,8 @@ void LogOracle::check_membership_step(Index index, const raft::Membership& next)
   const bool right = before.joint() ? !next.joint() && next.voters == before.voters
                      : next.joint() ? next.outgoing == before.voters
                                     : difference(before.voters, next.voters) <= 1;
-  if (right) return;
+  const bool keeps_voters = next.voters == before.voters && next.outgoing == before.outgoing;  // as a forced rule does
+  if (right || keeps_voters) return;
   report_(fmt::format("the membership at {} goes from {} to {} at once", index, to_string(before), to_string(next)));
 }
 
@@ -114,7 +115,8 @@ void LogOracle::check_base(const raft::Core& core) {
   // A node that is about to join knows no members yet.
   if (memberships_.empty() || core.applied_index() == Index(0)) return;
   const raft::SnapshotMeta meta = core.snapshot_meta(core.applied_index());
-  if (meta.membership == membership_at(core.applied_index())) return;
+  // A node that joined, and whose snapshot is damaged, knows none either. It stops.
+  if (meta.membership.voters.empty() || meta.membership == membership_at(core.applied_index())) return;
   report_(fmt::format("a snapshot of node {} at {} would say {}, but {} is in force there", core.id(), meta.last,
                       to_string(meta.membership), to_string(membership_at(core.applied_index()))));
 }

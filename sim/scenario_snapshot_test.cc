@@ -4,6 +4,7 @@
 #include <map>
 #include <set>
 
+#include "base/testing/expect_probe.h"
 #include "engine/memory/memory_engine.h"
 #include "engine/snapshot_file.h"
 #include "scenario_shards.h"
@@ -292,6 +293,27 @@ TEST(Scenario, R61_a_joined_node_that_cannot_read_its_snapshot_does_not_start) {
 }
 
 // A retry reaches a leader that never saw the first attempt, only a snapshot from after it.
+TEST(Scenario, a_joined_node_with_tables_but_without_its_snapshot_says_so) {
+  const testing::ExpectProbe reached("a replica has lost its members with its snapshot");
+  Nodes nodes(23, 3, [](size_t i, node::NodeOptions& options) {
+    snapshots_after_20_kb(i, options);
+    if (i == 3) options.engine = node::EngineKind::kRocksDb;
+  });
+  const size_t leader = nodes.wait_leader();
+  outrun(nodes, leader, nodes.replica(leader).core().last_index());
+  const size_t joined = nodes.join(leader);
+  const api::ReplaceNode replace{.node = nodes.id((leader + 1) % 3), .by = nodes.id(joined)};
+  ASSERT_TRUE(nodes.change(leader, replace).status.ok());
+  nodes.until([&] { return nodes.has_replica(joined) && nodes.replica(joined).core().applied_index() > Index(0); });
+  nodes.isolate(joined);
+  nodes.pass(Millis(5'000));
+  nodes.crash(joined, CrashPolicy::keep_all());
+  for (const std::string& name : nodes.snapshots(joined))
+    ASSERT_TRUE(nodes.fs(joined).remove(Nodes::snapshot_dir() + "/" + name).ok());
+  ASSERT_TRUE(nodes.start(joined).ok());
+  EXPECT_EQ(nodes.replica(joined).halt_reason().code(), ErrorCode::kDataLoss);
+}
+
 TEST(Scenario, D02_retry_after_snapshot_restore) {
   Nodes nodes(22, 3, snapshots_after_20_kb);
   const size_t first = nodes.wait_leader();

@@ -39,6 +39,12 @@ Result<raft::Restore> ReplicaLog::open(const raft::SnapshotMeta& base, bool prom
                              state.base, base.last)));
     }
   }
+  // Tables do not have the members until these change.
+  if (base.last.index > Index(0) && base.membership.voters.empty()) {
+    FLUX_PROBE("a replica has lost its members with its snapshot");
+    replica_.halt(Status(ErrorCode::kDataLoss,
+                         "the snapshot that names the members of the group is missing or damaged. Replace this node"));
+  }
   if (promised && !wal_.has_group(replica_.id()) && wal_.recovery().new_groups_lost) {
     replica_.halt(
         Status(ErrorCode::kDataLoss,
