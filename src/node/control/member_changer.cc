@@ -117,13 +117,16 @@ void MemberChanger::change_members() {
     FLUX_PROBE("a group has a member that was removed from the cluster");
     return propose({{.kind = Kind::kRemove, .node = member}});
   }
+  // A new leader's cluster state may be old. A step that is long done would take a copy that the group has got since.
   for (const ctrl::Action& action : host_.cluster_state()->actions) {
     if (const auto* undo = std::get_if<ctrl::UndoMembers>(&action); undo && undo->change.group == replica_.id()) {
+      if (!actions_.has_caught_up()) return;
       begin({.plan = undo->plan, .step = undo->step, .change = undo->change});
       return undo_change(*undo);
     }
     const auto* wanted = std::get_if<ctrl::ChangeMembers>(&action);
     if (wanted == nullptr || wanted->change.group != replica_.id()) continue;
+    if (!actions_.has_caught_up()) return;
     begin(*wanted);
     return change_replica(*wanted);
   }
