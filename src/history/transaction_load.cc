@@ -145,7 +145,9 @@ LoadRequest TransactionLoad::set_up() {
   ++token_generation_;
   Request request{.type = Type::kSetUp};
   const std::string balance = std::to_string(kBankTotal / static_cast<int64_t>(kAccounts));
-  for (size_t i = 0; i < kAccounts; ++i) add_command(request, {"SETNX", account(i), balance});
+  std::vector<std::string> accounts = {"MSETNX"};  // at once, or a flush could take a part of the bank
+  for (size_t i = 0; i < kAccounts; ++i) accounts.insert(accounts.end(), {account(i), balance});
+  add_command(request, accounts);
   add_command(request, {"SETNX", token_place(0), std::string(kToken)});
   return request;
 }

@@ -66,6 +66,7 @@ class ToyStore {
     };
     if (verb == "SET") strings_[words[1]] = words[2];
     if (verb == "SETNX") strings_.emplace(words[1], words[2]);
+    for (size_t i = 1; verb == "MSETNX" && i < words.size(); i += 2) strings_.emplace(words[i], words[i + 1]);
     if (verb == "APPEND") strings_[words[1]] += words[2];
     if (verb == "RPUSH" && now_ != Flaw::kTornAppends) lists_[words[1]].push_back({Type::kBulk, words[2], {}});
     if (verb == "DECRBY") add(-1);
