@@ -498,6 +498,13 @@ std::string Cluster::describe() {
         text += fmt::format(", group {} has settled {} of {}", id, progress.settled, progress.changed);
     }
   }
+  for (const auto& [id, plan] : invariants_.of(kControlGroup).replay().control().plans) {
+    if (!plan.active()) continue;
+    text +=
+        fmt::format("\n  plan {} of kind {} in state {}:", id, fmt::underlying(plan.kind), fmt::underlying(plan.state));
+    for (const ctrl::Step& step : plan.steps)
+      text += fmt::format(" [task {}, phase {}, '{}']", step.task.index(), fmt::underlying(step.phase), step.reason);
+  }
   for (const GroupId id : invariants_.groups()) {
     for (const kv::ShardInfo& shard : invariants_.of(id).replay().machine().shards()) {
       if (shard.state == kv::ShardState::kServing && !shard.migration_log) continue;

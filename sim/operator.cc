@@ -121,7 +121,7 @@ void Operator::look_later(const std::shared_ptr<Job>& job, Micros delay) {
 void Operator::look(const std::shared_ptr<Job>& job) {
   if (do_without_standby(job) || give_up_unborn_group(job)) return look_later(job, kLook);
   // If the new host was damaged, too, that is another job.
-  if (cancel_stuck_plan(job)) return look_later(job, kLook);
+  if (cancel_stuck_plan(job) || resume_paused_plan(job)) return look_later(job, kLook);
   if (job->fresh != SIZE_MAX && cluster_.damaged(job->fresh) && !has_replaced(*job)) {
     // The new host was damaged, so another one is needed.
     *job = {.victim = job->victim, .ask_again = world_.now() + kLook};
@@ -218,10 +218,15 @@ bool Operator::cancel_stuck_plan(const std::shared_ptr<Job>& job) {
   const std::optional<size_t> leader = cluster_.leader(kControlGroup);
   if (!leader) return false;
   const node::ClusterState::Found stuck = cluster_.cluster_state(*leader)->open_step([&](const ctrl::Step& step) {
+    const auto is_damaged = [&](NodeId node) {
+      const std::optional<size_t> host = cluster_.host_of(node);
+      return host && cluster_.damaged(*host);
+    };
+    if (const auto* over = std::get_if<ctrl::SwitchVoters>(&step.task))
+      return step.phase != ctrl::StepPhase::kSettling && std::ranges::any_of(over->voters, is_damaged);
     const auto* change = std::get_if<ctrl::ChangeReplica>(&step.task);
-    if (change == nullptr || change->add == kNobody || step.phase == ctrl::StepPhase::kUndoing) return false;
-    const std::optional<size_t> host = cluster_.host_of(change->add);
-    return host && cluster_.damaged(*host);
+    return change != nullptr && change->add != kNobody && step.phase != ctrl::StepPhase::kUndoing &&
+           is_damaged(change->add);
   });
   if (stuck.plan == nullptr || stuck.plan->state == ctrl::PlanState::kCancelling) return false;
   if (world_.now() >= job->ask_again) {
@@ -234,6 +239,18 @@ bool Operator::cancel_stuck_plan(const std::shared_ptr<Job>& job) {
     });
   }
   return true;
+}
+
+// Another operator may have paused the plan, and forgotten it.
+bool Operator::resume_paused_plan(const std::shared_ptr<Job>& job) {
+  if (world_.now() < job->ask_again) return false;
+  for (const auto& [id, plan] : cluster_.invariants().of(kControlGroup).replay().control().plans) {
+    if (plan.state != ctrl::PlanState::kPaused) continue;
+    job->ask_again = world_.now() + kLook;
+    ask(job, api::ControlPlan{.plan = id.value(), .verb = "resume"}, [](const api::ClusterReply&) {});
+    return true;
+  }
+  return false;
 }
 
 bool Operator::give_up_unborn_group(const std::shared_ptr<Job>& job) {

@@ -54,6 +54,7 @@ class Operator {
   bool cancel_stuck_plan(const std::shared_ptr<Job>& job);
   // Removes a group that was created on the victim and does not serve yet. Returns whether there is one.
   bool give_up_unborn_group(const std::shared_ptr<Job>& job);
+  bool resume_paused_plan(const std::shared_ptr<Job>& job);
   // Whether the new host has replaced the old one in all groups.
   bool has_replaced(const Job& job);
   bool knows(size_t host, const node::Identity& newest);

@@ -81,7 +81,7 @@ class RegionKeeper final : public Actor {
   }
 
   void audit() override {
-    insist("leaders in the preferred region", [this] {
+    const auto are_preferred = [this] {
       const node::ClusterStatePtr state = controller();
       return state != nullptr && std::ranges::all_of(state->config->groups, [&](const auto& each) {
                const std::optional<size_t> leader = cluster_.leader(each.first);
@@ -89,7 +89,10 @@ class RegionKeeper final : public Actor {
                if (!each.second.alive() || std::ranges::none_of(each.second.voters, is_preferred)) return true;
                return leader && is_preferred(cluster_.node_id(*leader));
              });
-    });
+    };
+    // A node whose disk was late or full asks for no leadership for a minute.
+    if (!are_preferred()) sleep(Millis(10'000));
+    insist("leaders in the preferred region", are_preferred);
   }
 };
 
