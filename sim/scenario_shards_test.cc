@@ -8,6 +8,7 @@
 
 #include "api/keyspace.h"
 #include "api/slot.h"
+#include "scenario_recovery.h"
 #include "scenario_shards.h"
 
 namespace flux::sim {
@@ -739,6 +740,28 @@ TEST(ScenarioShards, everything_is_erased_by_a_map_from_yesterday) {
   }
   ASSERT_TRUE(nodes.write(stale, {api::DeleteAll{}}).status.ok());
   for (const auto& [shard, key] : key_in) EXPECT_EQ(nodes.get(one, key).value, std::nullopt) << key;
+}
+
+TEST(ScenarioShards, a_leader_that_lags_behind_the_controller_repeats_no_old_change_of_members) {
+  constexpr size_t kLagging = 1;
+  Nodes nodes(31, 3, with(1, 3, 1));
+  balance(nodes, "off");
+  nodes.make_leader(0, kControlGroup);
+  nodes.make_leader(0);
+  const auto set_replication = [&](uint32_t copies) {
+    return nodes.change(0, api::SetReplication{std::string(api::kDefaultKeyspaceName), copies}).plan;
+  };
+  const auto knows_plan = [&](size_t i) { return !nodes.cluster_state(i)->actions.empty(); };
+  nodes.network().set_tap([&](Passing& passing) {
+    return knows_plan(kLagging) ? keep_out(passing, kControlGroup, nodes.id(kLagging)) : Fate::kPass;
+  });
+  nodes.wait_plan_done(0, set_replication(2));
+  ASSERT_TRUE(knows_plan(kLagging) && nodes.replica(kLagging).core().membership().is_voter(nodes.id(kLagging)));
+  nodes.wait_plan_done(0, set_replication(3));
+  nodes.make_leader(kLagging);
+  nodes.pass(Millis(3'000));
+  EXPECT_EQ(nodes.status(kLagging).voters.size(), 3U);
+  nodes.network().set_tap(nullptr);
 }
 
 }  // namespace
