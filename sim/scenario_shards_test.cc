@@ -764,5 +764,17 @@ TEST(ScenarioShards, a_leader_that_lags_behind_the_controller_repeats_no_old_cha
   nodes.network().set_tap(nullptr);
 }
 
+TEST(ScenarioShards, a_change_of_members_that_is_cancelled_as_it_begins_leaves_no_learner) {
+  for (Micros delay{0}; delay < Millis(10); delay += Micros(500)) {
+    Nodes nodes(2, 4, with(1, 3, 2));
+    balance(nodes, "off");
+    const api::ClusterReply drain = nodes.change(0, api::DrainNode{nodes.id((nodes.wait_leader() + 1) % 3)});
+    nodes.pass(delay);
+    std::ignore = nodes.change(0, api::ControlPlan{.plan = drain.plan, .verb = "cancel"});
+    nodes.pass(Millis(3'000));
+    EXPECT_TRUE(nodes.status(nodes.wait_leader()).learners.empty()) << delay.count();
+  }
+}
+
 }  // namespace
 }  // namespace flux::sim

@@ -162,6 +162,8 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
   if (joins && !(swaps && membership.contains(add))) {
     sent_.erase(add);
     actions_.report(progress_of(wanted));
+    // A step that is cancelled while it is pending is not undone, so the new member would stay.
+    if (cluster_state.plans.at(wanted.plan).steps.at(wanted.step).phase == ctrl::StepPhase::kPending) return;
     return propose({{.kind = swaps ? Kind::kAddLearner : Kind::kAddVoter, .node = add}});
   }
   const bool has_left = demotes ? !membership.is_voter(remove) : !membership.contains(remove);
