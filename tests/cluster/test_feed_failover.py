@@ -76,9 +76,9 @@ def test_a_reader_that_gives_its_timeline_is_told_of_the_gap():
 def fluxctl_watch(cluster):
     """Yields a function that returns what the command has printed."""
     endpoints, path = ",".join(f"127.0.0.1:{node.http}" for node in cluster.nodes), cluster.dir / "watch.txt"
+    command = [str(BIN / "fluxctl"), "--endpoints", endpoints, "-o", "json", "watch", "--snapshot"]
     with open(path, "w") as output:
-        process = subprocess.Popen([str(BIN / "fluxctl"), "--endpoints", endpoints, "-o", "json", "watch", "--snapshot"],
-                                   stdout=output, stderr=subprocess.DEVNULL)
+        process = subprocess.Popen(command, stdout=output, stderr=subprocess.DEVNULL)
     try:
         yield path.read_text
     finally:
