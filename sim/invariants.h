@@ -57,6 +57,7 @@ class GroupInvariants {
   // An additional replica, made from the log alone.
   Replay& replay() { return replay_; }
   Index newest() const { return oracle_.newest(); }
+  const raft::Membership& membership_at(Index index) const { return oracle_.membership_at(index); }
   // All entries that were applied anywhere, from index 1 on.
   const std::vector<Entry>& log() const { return log_; }
   // At most so many replicas besides a leader have had this entry on their disks.

@@ -35,6 +35,9 @@ class LogOracle {
   void check_elected(const raft::Core& core);
   // Checks the entry that a log begins after, and the metadata of a snapshot at the applied index.
   void check_base(const raft::Core& core);
+  const raft::Membership& membership_at(Index index) const {
+    return std::prev(memberships_.upper_bound(index))->second;
+  }
 
  private:
   struct Applied {
@@ -49,9 +52,6 @@ class LogOracle {
   };
   void check_entry(EntryId id, Term previous, std::optional<uint64_t> hash);
   void check_membership_step(Index index, const raft::Membership& next);
-  const raft::Membership& membership_at(Index index) const {
-    return std::prev(memberships_.upper_bound(index))->second;
-  }
 
   const Report report_;
   std::vector<Applied> entries_;                                     // by index

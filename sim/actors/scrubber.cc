@@ -50,10 +50,20 @@ class Scrubber final : public Actor {
         report(fmt::format("a scrub finds a wrong replica of group {} at {}, where nothing has rotted", group,
                            record.index));
       if (record.trusted == right && !record.wrong.empty()) FLUX_PROBE("check: a scrub finds a rotten replica");
-      if (record.trusted.value_or(right) != right && copies_with(*record.trusted) <= copies_with(right))
+      // The record forgets the hashes of members that have left since. Each may have been a wrong copy.
+      if (record.trusted.value_or(right) != right &&
+          copies_with(*record.trusted) + count_gone(group, record.index) <= copies_with(right))
         report(fmt::format("{} wrong copies of group {} outvote {} right ones", copies_with(*record.trusted), group,
                            copies_with(right)));
     }
+  }
+
+  std::ptrdiff_t count_gone(GroupId group, Index since) {
+    const ctrl::Config& config = stage_.truth.of(kControlGroup).replay().control().config();
+    return std::ranges::count_if(stage_.truth.of(group).membership_at(since).members(), [&](NodeId node) {
+      return config.node(node) == nullptr || config.node(node)->state == ctrl::NodeState::kRemoved ||
+             (group != kControlGroup && !config.group(group)->has(node));
+    });
   }
 
   bool is_mended(GroupId group) {
