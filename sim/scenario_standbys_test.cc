@@ -81,6 +81,23 @@ TEST(Standbys, P02_semi_hides_a_write_after_timeout_and_restart) {
   EXPECT_EQ(sites.get(1, "refused").value, std::nullopt);
 }
 
+// Only the third voter has a snapshot that names the standby, and only that voter is a witness of the standby's clock.
+TEST(Standbys, a_restarted_leader_of_a_large_cluster_finds_the_standby_that_it_needs) {
+  const testing::ExpectProbe reached("a node of a large cluster looks for the controller's leader");
+  Sites sites(1, {.voters = 3, .standbys = 0});
+  sites.make_leader(2, kControlGroup);
+  for (int i = 0; i < 23; ++i) sites.add(api::NodeRole::kReader);
+  const size_t standby = sites.add(api::NodeRole::kStandby);
+  sites.wait_in_step();
+  ASSERT_EQ(sites.change(0, api::SetMode{.mode = kSemi}).status.to_string(), "ok");
+  sites.wait_in_step();
+  for (const size_t i : sites.first_site()) sites.crash(i);
+  sites.restart(standby);
+  ASSERT_TRUE(sites.start(0).ok() && sites.start(1).ok());
+  sites.pass(Millis(5'000));
+  EXPECT_EQ(sites.put(0, "k", "v").to_string(), "ok");
+}
+
 TEST(Standbys, P03_forced_async_after_a_restart_without_the_standby) {
   for (const Layout& layout : {Layout{.groups = 2, .mode = kSemi}, Layout{.voters = 3, .groups = 2, .mode = kFull},
                                Layout{.groups = 2, .fence_after_ms = 1'000}}) {

@@ -14,6 +14,7 @@ namespace {
 // How often a worker checks the deadlines of waiting requests. At every fourth tick it also checks memory, groups and
 // the size of the log.
 constexpr Micros kTick = Millis(50);
+constexpr uint64_t kSecondTicks = Millis(1'000) / kTick;
 // After this many ticks the clocks of the nodes are compared again: they drift by seconds a day.
 constexpr uint64_t kClockTicks = 200;
 // Shorter pauses are a part of the load, which will need the log's files again.
@@ -397,6 +398,7 @@ void Worker::on_tick() {
   // A link asks for the time when it comes up, but only a mesh has links from the start.
   const bool has_started = !peers_.is_mesh() && ticks_ < kClockTicks && std::has_single_bit(ticks_);
   if (parts_.is_first() && (ticks_ % kClockTicks == 0 || has_started)) clocks_.compare();
+  if (ticks_ % kSecondTicks == 0) leader_search_.maintain();
   if (ticks_ % kQuietTicks == 0) snapshots_.free_disk_if_quiet();
   for (Replica* replica : std::exchange(holding_requests_, {})) {
     replica->record().holds_requests = false;

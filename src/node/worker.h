@@ -18,6 +18,7 @@
 #include "node/control/group_reconciler.h"
 #include "node/disk_keeper.h"
 #include "node/eviction_pacer.h"
+#include "node/leader_search.h"
 #include "node/placement.h"
 #include "node/routing.h"
 #include "node/snapshot_transfers.h"
@@ -187,6 +188,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   DiskKeeper disk_{parts_, snapshots_, transfers_};
   EvictionPacer eviction_{parts_};
   ClockWatch clocks_{parts_};
+  LeaderSearch leader_search_{parts_};
   MonoTime copies_from_;
   raft::Distances distances_;
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages
