@@ -486,6 +486,80 @@ TEST(Scenario, a_snapshot_is_refused_while_its_tables_would_not_fit) {
   EXPECT_EQ(nodes.replica(late).engine().count(), 100U);
 }
 
+// Three nodes with RocksDB. The last one has missed a hundred writes, and is down.
+class MissedWrites : public Nodes {
+ public:
+  static constexpr size_t kLate = 2;
+
+  MissedWrites() : Nodes(79, 3, adjust) {
+    balance(*this, "off");
+    make_leader(0);
+    crash(kLate);
+    pass(Millis(3'000));
+    for (int i = 0; i < 100; ++i, pass(Millis(10)))
+      EXPECT_TRUE(put(0, "k" + std::to_string(i), std::string(5'000, 'v')).ok());
+  }
+
+  // Gives the node the time to make room on a short disk, and cuts its power. Returns how many snapshots it has kept.
+  size_t snapshots_after_short_disk(size_t i) {
+    isolate(i);
+    fs(i).set_free_bytes(20'000);
+    until([&] { return node(i).stats().log_full; });
+    pass(Millis(2'000));
+    crash(i);
+    fs(i).set_free_bytes(std::nullopt);
+    const size_t kept = snapshots(i).size();
+    EXPECT_EQ(start(i).to_string(), "ok");
+    EXPECT_EQ(status(i).halted, "");
+    EXPECT_GE(replica(i).engine().count(), 90U);
+    return kept;
+  }
+
+ private:
+  static void adjust(size_t, node::NodeOptions& options) {
+    options.engine = node::EngineKind::kRocksDb;
+    options.snapshot_log_bytes = 20'000;
+  }
+};
+
+TEST(Scenario, a_short_disk_keeps_no_snapshot_beside_the_same_tables) {
+  MissedWrites nodes;
+  ASSERT_TRUE(nodes.start(MissedWrites::kLate).ok());
+  nodes.settle();
+  for (const size_t i : {MissedWrites::kLate, size_t{0}}) {
+    ASSERT_FALSE(nodes.snapshots(i).empty()) << i;
+    EXPECT_EQ(nodes.snapshots_after_short_disk(i), 0U) << i;
+  }
+}
+
+TEST(Scenario, a_short_disk_keeps_the_snapshot_that_the_tables_lack) {
+  MissedWrites nodes;
+  ASSERT_TRUE(nodes.start(MissedWrites::kLate).ok());
+  nodes.until([&] { return nodes.replica(MissedWrites::kLate).install().has_value(); });
+  nodes.fs(MissedWrites::kLate).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "/rocksdb");
+  nodes.settle();
+  EXPECT_EQ(nodes.snapshots_after_short_disk(MissedWrites::kLate), 1U);
+}
+
+TEST(Scenario, a_short_disk_keeps_the_only_snapshot_that_names_the_members) {
+  MissedWrites nodes;
+  const size_t joined = nodes.join(0);
+  const api::ReplaceNode replace{.node = NodeId(MissedWrites::kLate + 1), .by = nodes.id(joined)};
+  // The leader sends the snapshot that it has, which is older than the change of the members.
+  std::optional<Status> saved;
+  nodes.in_turn(0, [&] {
+    static_cast<node::NodeImpl&>(nodes.node(0))
+        .workers()
+        .at(0)
+        .snapshots()
+        .take(nodes.replica(0), [&](const Result<node::SavedSnapshot>& file) { saved = file.status(); });
+  });
+  nodes.until([&] { return saved.has_value(); });
+  ASSERT_TRUE(nodes.change(0, replace).status.ok());
+  nodes.until([&] { return nodes.has_replica(joined) && nodes.replica(joined).core().applied_index() > Index(0); });
+  EXPECT_EQ(nodes.snapshots_after_short_disk(joined), 1U);
+}
+
 TEST(Scenario, a_node_starts_although_an_incomplete_snapshot_has_filled_its_disk) {
   const testing::ExpectProbe reached("a crash left a snapshot half done");
   Nodes nodes(78, 1, small_log);

@@ -292,7 +292,6 @@ TEST(Scenario, R61_a_joined_node_that_cannot_read_its_snapshot_does_not_start) {
   nodes.settle();
 }
 
-// A retry reaches a leader that never saw the first attempt, only a snapshot from after it.
 TEST(Scenario, a_joined_node_with_tables_but_without_its_snapshot_says_so) {
   const testing::ExpectProbe reached("a replica has lost its members with its snapshot");
   Nodes nodes(23, 3, [](size_t i, node::NodeOptions& options) {
@@ -314,6 +313,7 @@ TEST(Scenario, a_joined_node_with_tables_but_without_its_snapshot_says_so) {
   EXPECT_EQ(nodes.replica(joined).halt_reason().code(), ErrorCode::kDataLoss);
 }
 
+// A retry reaches a leader that never saw the first attempt, only a snapshot from after it.
 TEST(Scenario, D02_retry_after_snapshot_restore) {
   Nodes nodes(22, 3, snapshots_after_20_kb);
   const size_t first = nodes.wait_leader();

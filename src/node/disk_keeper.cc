@@ -5,6 +5,8 @@
 
 #include "base/log.h"
 #include "base/probe.h"
+#include "kv/record_format.h"
+#include "node/replica/stored_membership.h"
 
 namespace flux::node {
 namespace {
@@ -13,6 +15,17 @@ constexpr Micros kStuckAfter = Millis(3'000);
 // Each attempt costs a snapshot, and a quota defeats them all. So the pause between them doubles.
 constexpr Micros kRescuePauseMin = Millis(5'000);
 constexpr Micros kRescuePauseMax = Millis(300'000);
+
+// Whether the engine's own files have all that the log lacks: the state up to `log_base`, and the members. Slow.
+Result<bool> starts_without_snapshot(const engine::Engine& engine, Index log_base, bool is_founder) {
+  std::string value;
+  FLUX_TRY(const bool has_state, engine.get_durable(engine::Family::kMeta, kv::kAppliedKey, value));
+  if (!has_state) return false;
+  FLUX_TRY(const kv::Applied applied, kv::decode_applied(value));
+  if (applied.id.index < log_base) return false;
+  if (is_founder) return true;
+  return engine.get_durable(engine::Family::kMeta, std::string(kv::kSystemPrefix).append(kMembershipName), value);
+}
 
 }  // namespace
 
@@ -52,13 +65,13 @@ void DiskKeeper::announce() {
 void DiskKeeper::free_space() {
   const bool is_short = parts_.shared.admission.is_disk_short();
   if (!is_short && !parts_.shared.wal.must_shrink() && !parts_.shared.disk.wants_layers_saved()) return;
-  std::erase_if(without_fallback_, [this](const auto& each) { return !parts_.replicas.all().contains(each.first); });
+  std::erase_if(without_spares_, [this](const auto& each) { return !parts_.replicas.all().contains(each.first); });
   for (const auto& [id, replica] : parts_.replicas.all()) {
     if (!replica->is_readable() || snapshots_.is_saving(id)) continue;
     if (parts_.shared.disk.wants_layers_saved()) replica->engine().seal();
-    if (const auto done = without_fallback_.find(id);
-        done == without_fallback_.end() || done->second != replica->log().last_snapshot()) {
-      drop_fallback(*replica);
+    if (const auto done = without_spares_.find(id);
+        done == without_spares_.end() || done->second != saved_by(*replica)) {
+      drop_spare_snapshots(*replica);
     } else if (is_short && parts_.is_in_memory()) {
       const uint64_t freed =
           replica->record().snapshot_bytes - std::min(replica->record().snapshot_bytes, replica->engine().data_bytes());
@@ -67,13 +80,15 @@ void DiskKeeper::free_space() {
   }
 }
 
-void DiskKeeper::drop_fallback(const Replica& replica) {
-  without_fallback_[replica.id()] = replica.log().last_snapshot();
+void DiskKeeper::drop_spare_snapshots(Replica& replica) {
+  without_spares_[replica.id()] = saved_by(replica);
   snapshots_.begin_saving(replica.id());
   parts_.shared.world.background.submit(
       parts_.loop,
-      [&snapshots = parts_.shared.snapshots, id = replica.id()] {
-        const Status status = snapshots.drop_fallback(id);
+      [&snapshots = parts_.shared.snapshots, &engine = replica.engine(), id = replica.id(),
+       log_base = replica.log().last_snapshot().index, is_founder = replica.record().is_founder] {
+        const Result<bool> needs_none = starts_without_snapshot(engine, log_base, is_founder);
+        const Status status = needs_none.ok() && *needs_none ? snapshots.drop_all(id) : snapshots.drop_fallback(id);
         if (!status.ok()) log::warn("group {}: an old snapshot stays: {}", id, status.to_string());
       },
       [] {}, lifetime_.guard([this, id = replica.id()] { snapshots_.end_saving(id, {}); }));

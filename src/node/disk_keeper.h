@@ -31,16 +31,20 @@ class DiskKeeper {
     Micros pause;       // after the next attempt to help it
   };
 
+  // Changes when a replica may have got a spare snapshot.
+  using Saved = std::pair<EntryId, uint64_t>;
+  static Saved saved_by(Replica& replica) { return {replica.log().last_snapshot(), replica.record().snapshots_taken}; }
+
   void announce();
   void free_space();
-  void drop_fallback(const Replica& replica);
+  void drop_spare_snapshots(Replica& replica);
   void watch_followers();
   void rescue(Replica& replica, const raft::PeerStatus& peer);
 
   const WorkerParts parts_;
   Snapshots& snapshots_;
   SnapshotTransfers& transfers_;
-  std::map<GroupId, EntryId> without_fallback_;  // the newest snapshot when the older ones were last dropped
+  std::map<GroupId, Saved> without_spares_;  // as of the last drop_spare_snapshots()
   std::map<std::pair<GroupId, NodeId>, Follower> followers_;
   Lifetime lifetime_;
 };

@@ -54,6 +54,7 @@ void Snapshots::take(Replica& replica, Done done, LogLength log) {
       return done(std::move(fits));
   }
   saving_.insert(replica.id());
+  ++replica.record().snapshots_taken;
   struct Save {
     std::unique_ptr<engine::Snapshot> snapshot;
     Result<SavedSnapshot> saved = Status(ErrorCode::kCancelled, "not saved");

@@ -75,7 +75,8 @@ Status Worker::add_replica(GroupId id, Opening opening) {
   Replica& added = *replica;
   FLUX_TRY(added.record().snapshot_bytes, shared_.snapshots.restore(id, added.engine()));
   raft::Membership first = std::move(opening.founding);
-  if (first.voters.empty()) {
+  added.record().is_founder = !first.voters.empty();
+  if (!added.record().is_founder) {
     // A replica that joined a running group got its first membership with a snapshot. The state machine stores a
     // membership only when it changes, so it may have none.
     FLUX_TRY(const std::optional<SavedSnapshot> newest, shared_.snapshots.newest(id));

@@ -43,6 +43,8 @@ struct WorkerRecord {
   bool has_put_off_tick = false;
   MonoTime shorten_not_before;  // after a failure to save the state
   uint64_t snapshot_bytes = 0;  // size of the newest snapshot that this process has saved or loaded
+  uint64_t snapshots_taken = 0;
+  bool is_founder = false;  // the replica knows its first members without a snapshot
   // As of the last round of eviction in which the replica could be read.
   uint64_t data_bytes = 0;
   uint64_t evictable_bytes = 0;

@@ -72,6 +72,8 @@ class SnapshotStore {
   // Frees the disk of all snapshots but the newest one that is not damaged. Slow. REQUIRES: no snapshot of the group is
   // being saved or adopted.
   Status drop_fallback(GroupId group);
+  // The same for all complete snapshots.
+  Status drop_all(GroupId group) { return keep_only(group, EntryId()); }
 
   // --- Receiving -----------------------------------------------------------------------------------------------------
   // Prepares to receive a snapshot from a leader. Returns the offset at which the leader must begin or continue.
