@@ -4,6 +4,6 @@ flux_library(client
   DEPS net ctrl api env base)
 
 flux_test(client
-  SOURCES circuit_breaker_test.cc client_link_test.cc client_test.cc feed_join_test.cc feed_timeline_test.cc
+  SOURCES circuit_breaker_test.cc client_link_test.cc client_test.cc feed_hub_test.cc feed_join_test.cc feed_timeline_test.cc
   DEPS client env_testing)
 add_subdirectory(blocking)

@@ -19,6 +19,14 @@ bool has_large_edit_outside(const api::FeedBatch& batch, std::string_view prefix
   });
 }
 
+// Each reader gives an expiry its version by its own place (set_expiries_apart()). So the tail may have chosen one that
+// a watcher's own reader has resolved without it.
+bool has_expiry_at(const api::FeedBatch& batch, Version version) {
+  return std::ranges::any_of(batch.changes, [version](const api::Change& change) {
+    return change.kind == api::ChangeKind::kExpire && change.version == version;
+  });
+}
+
 }  // namespace
 
 // The newest batches of one keyspace.
@@ -97,29 +105,12 @@ class FeedHub::Watcher final : public api::FeedStream {
 
  private:
   void take_own(const api::FeedBatch& batch);
-
-  void take_shared() {
-    const Tail::Entry* const entry = tail_->find(place_);
-    if (entry == nullptr) return next(std::exchange(done_, nullptr));  // forgotten meanwhile
-    ++place_;
-    resolved_ = std::max(resolved_, entry->batch.resolved);
-    if (entry->batch.status.ok() && has_large_edit_outside(entry->batch, prefix_)) {
-      own_reader_ = tail_->open(resolved_, prefix_);
-      stays_apart_ = true;
-    }
-    if (entry->batch.resolved >= seen_ && entry->batch.changes.empty()) {
-      return std::exchange(done_, nullptr)(entry->batch);
-    }
-    api::FeedBatch rest = entry->batch;
-    std::erase_if(rest.changes, [this](const api::Change& change) { return change.version <= seen_; });
-    rest.resolved = resolved_;
-    std::exchange(done_, nullptr)(rest);
-  }
+  void take_shared();
 
   env::Loop& loop_;
   const std::shared_ptr<Tail> tail_;
   const std::string prefix_;
-  bool stays_apart_ = false;
+  Version apart_through_;  // the watcher joins the others only after this version
   const uint64_t number_ = tail_->number_watcher();
   std::unique_ptr<FeedReader> own_reader_;  // null: the watcher reads the batches of the tail
   uint64_t place_;                          // the number of the next batch
@@ -162,7 +153,7 @@ void FeedHub::Watcher::take_own(const api::FeedBatch& batch) {
     if (tail_->find(place_)->newest > resolved_) break;
   }
   const bool is_complete = resolved_ >= std::max(tail_->begin(), own_reader_->begin());
-  const bool has_caught_up = !stays_apart_ && place_ > tail_->first() && is_complete && batch.status.ok();
+  const bool has_caught_up = resolved_ > apart_through_ && place_ > tail_->first() && is_complete && batch.status.ok();
   if (has_caught_up) {
     FLUX_PROBE("a watcher of a feed has caught up with the others");
     // This runs inside a callback of the reader.
@@ -170,6 +161,30 @@ void FeedHub::Watcher::take_own(const api::FeedBatch& batch) {
     seen_ = resolved_;
   }
   std::exchange(done_, nullptr)(batch);
+}
+
+void FeedHub::Watcher::take_shared() {
+  const Tail::Entry* const entry = tail_->find(place_);
+  if (entry == nullptr) return next(std::exchange(done_, nullptr));  // forgotten meanwhile
+  if (seen_ == resolved_ && has_expiry_at(entry->batch, seen_)) {
+    FLUX_PROBE("a watcher of a feed has resolved the version of a shared expiry");
+    own_reader_ = tail_->open(resolved_, prefix_);
+    apart_through_ = seen_;
+    return next(std::exchange(done_, nullptr));
+  }
+  ++place_;
+  resolved_ = std::max(resolved_, entry->batch.resolved);
+  if (entry->batch.status.ok() && has_large_edit_outside(entry->batch, prefix_)) {
+    own_reader_ = tail_->open(resolved_, prefix_);
+    apart_through_ = Version(UINT64_MAX);
+  }
+  if (entry->batch.resolved >= seen_ && entry->batch.changes.empty()) {
+    return std::exchange(done_, nullptr)(entry->batch);
+  }
+  api::FeedBatch rest = entry->batch;
+  std::erase_if(rest.changes, [this](const api::Change& change) { return change.version <= seen_; });
+  rest.resolved = resolved_;
+  std::exchange(done_, nullptr)(rest);
 }
 
 void FeedHub::Tail::add(const api::FeedBatch& batch) {
