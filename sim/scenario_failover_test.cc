@@ -57,6 +57,19 @@ TEST(Failover, the_other_standby_brings_its_longer_log_and_stays_a_standby) {
   EXPECT_EQ(raft::to_string(sites.replica(1).core().membership()), "voters=2 learners=3,4 semi=3");
 }
 
+// The other standby has deleted its replica, as it does when it leaves the group in the lost part of the log.
+TEST(Failover, a_standby_that_has_deleted_its_replica_is_not_waited_for) {
+  Sites sites(1, {.standbys = 2, .mode = kSemi});
+  put_at(sites, 0, "k", "v");
+  sites.wait_in_step();
+  sites.lose_first_site();
+  sites.in_turn(2, [&] {
+    ASSERT_TRUE(static_cast<node::NodeImpl&>(sites.node(2)).workers().at(0).remove_replica(kDataGroup).ok());
+  });
+  ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+  EXPECT_EQ(sites.get(1, "k").value, "v");
+}
+
 TEST(Failover, spreads_the_leaders_over_the_promoted_nodes) {
   Sites sites(1, {.standbys = 3, .groups = 3, .mode = kSemi});
   sites.lose_first_site();

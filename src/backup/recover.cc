@@ -43,12 +43,18 @@ uint64_t progress_of(const std::vector<NodeSurvey>& surveys) {
   return sum;
 }
 
-node::ForceCall force_call(const std::vector<NodeSurvey>& surveys, api::TimelineId fence, GroupId group) {
-  node::ForceCall call{.fence = fence, .group = group, .above = {}, .learners = {}};
+node::ForceCall force_call(const std::vector<NodeSurvey>& surveys, api::TimelineId fence, const api::Fork& fork,
+                           const SurvivingReplicas& replicas) {
+  node::ForceCall call{.fence = fence, .group = fork.group, .above = {}, .learners = {}};
   for (const NodeSurvey& survey : surveys) {
-    const auto found = survey.replicas.find(group);
+    const auto found = survey.replicas.find(fork.group);
     if (found != survey.replicas.end()) call.above = std::max(call.above, found->second.term);
     if (found == survey.replicas.end() || found->second.runs) call.learners.insert(survey.id);
+  }
+  // A standby may have left in the lost part of the log. Without its replica, it would keep the group from committing.
+  if (const std::vector<node::MembershipSurvey>& kept = replicas.at(fork.node)->possible; !kept.empty()) {
+    std::erase_if(call.learners,
+                  [&](NodeId id) { return kept.back().rule.standbys.contains(id) && !replicas.contains(id); });
   }
   return call;
 }
@@ -453,7 +459,9 @@ Status Recovery::elect(const std::map<GroupId, ConfigNum>& groups) {
   }
   if (!forced.empty()) FLUX_RETURN_IF_ERROR(store_fence());
   for (const GroupId id : forced) {
-    FLUX_RETURN_IF_ERROR(call(fence_.forks.at(id).node, force_call(surveys_, fence_.id, id)));
+    const api::Fork& fork = fence_.forks.at(id);
+    const SurvivingReplicas replicas = node::surviving_replicas(surveys_, id, groups.at(id));
+    FLUX_RETURN_IF_ERROR(call(fork.node, force_call(surveys_, fence_.id, fork, replicas)));
   }
   return waiting;
 }
