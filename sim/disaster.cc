@@ -14,6 +14,13 @@ bool may_lose_writes(const backup::RecoveryReport& report) {
   });
 }
 
+// Leaves out the groups that the examination could only announce as possible ones.
+backup::RecoveryReport as_far_as_examined(backup::RecoveryReport report, const backup::RecoveryReport& examined) {
+  if (!examined.knows_cluster)
+    std::erase_if(report.groups, [&](const auto& each) { return !examined.groups.contains(each.first); });
+  return report;
+}
+
 }  // namespace
 
 bool Disaster::strike() {
@@ -69,7 +76,7 @@ bool Disaster::recover(backup::RecoveryOptions options) {
   }
   if (!report.ok())
     return cluster_.report("a recovery fails: " + report.status().to_string() + cluster_.describe()), false;
-  if (may_lose_writes(*report) && !cluster_.may_have_lost())
+  if (may_lose_writes(as_far_as_examined(*report, *examined)) && !cluster_.may_have_lost())
     cluster_.report("a recovery loses writes, and has not said so before");
   note(*report);
   return true;
