@@ -111,6 +111,28 @@ TEST(ScenarioOrder, a_write_that_was_overtaken_is_not_sent_to_the_next_leader) {
   EXPECT_EQ(nodes.get(outside, "k").value, "2");
 }
 
+// The node has no replica. The leader refuses its first write, which arrives with another term, and takes the second.
+TEST(ScenarioOrder, a_refused_write_does_not_come_again_behind_a_later_one) {
+  const testing::ExpectProbe reached("a later write has passed one that its leader has refused");
+  Nodes nodes(305, 4, with(1, 3, 2));
+  balance(nodes, "off");
+  size_t outside = 0;
+  while (nodes.has_replica(outside, kOne)) ++outside;
+  ASSERT_TRUE(nodes.put(outside, "k", "0").ok());
+  nodes.network().set_tap([is_first = true](Passing& passing) mutable {
+    if (is(passing, node::PeerMessage::kWriteInLane) && std::exchange(is_first, false)) ++passing.body.at(1);
+    return Fate::kPass;
+  });
+  std::vector<Pending<api::WriteReply>> answers;
+  for (const std::string_view value : {"1", "2"}) {
+    const api::Command command = api::Put{.key = "k", .value = value};
+    answers.push_back(nodes.begin_request(outside, {.commands = {&command, 1}, .lane = 1}));
+  }
+  ASSERT_TRUE(nodes.until([&] { return answers[0]->has_value() && answers[1]->has_value(); }));
+  EXPECT_EQ((*answers[0])->status.code(), ErrorCode::kUnavailable);
+  EXPECT_EQ(nodes.get(outside, "k").value, "2");
+}
+
 TEST(ScenarioOrder, a_write_behind_a_slow_script_holds_back_its_lane_and_no_other) {
   Nodes nodes(303, 3, [](size_t, node::NodeOptions& options) {
     options.script_steps_on_loop_max = 20;

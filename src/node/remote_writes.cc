@@ -54,7 +54,7 @@ std::vector<WaitingWrite> RemoteWrites::take_unsent() {
 }
 
 void RemoteWrites::send_unsent() {
-  while (!unsent_.empty() && leader_ != kNobody && !in_doubt_) {
+  while (!unsent_.empty() && leader_ != kNobody && !in_doubt_ && !has_later_of_lane_out(*unsent_.begin())) {
     const auto sent = sent_.insert(unsent_.extract(unsent_.begin())).position;
     const uint64_t number = sent->first;
     sent->second.after = seen_;
@@ -84,6 +84,7 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
   } else if (code != ErrorCode::kWrongShard && client::worth_another_try(reply.status)) {
     // The leader has not proposed it. It goes to the next one, or to the same one a little later.
     leader_ = kNobody;
+    sent->second.refusal = reply.status;
     unsent_.insert(sent_.extract(sent));
   } else {
     // The reply to a repeated write of a session has the position of the first one, which may be in another group.
@@ -102,6 +103,25 @@ void RemoteWrites::note_served(Writes::iterator served) {
   for (auto earlier = sent_.begin(); lane != 0 && earlier != served; ++earlier) {
     if (earlier->second.pending.waiter.order.lane == lane) earlier->second.is_overtaken = true;
   }
+  fail_passed(served);
+}
+
+void RemoteWrites::fail_passed(Writes::iterator passing) {
+  const uint64_t lane = passing->second.pending.waiter.order.lane;
+  for (auto next = unsent_.begin(); lane != 0 && next != unsent_.end() && next->first < passing->first;) {
+    const auto earlier = next++;
+    if (earlier->second.pending.waiter.order.lane != lane) continue;
+    FLUX_PROBE("a later write has passed one that its leader has refused");
+    const Status why(ErrorCode::kUnavailable, "a later write of this connection came first, so nothing was written. " +
+                                                  earlier->second.refusal.message());
+    answer_later(worker_.loop(), std::move(take(unsent_, earlier).waiter.done), {.status = why});
+  }
+}
+
+bool RemoteWrites::has_later_of_lane_out(const Writes::value_type& write) const {
+  const uint64_t lane = write.second.pending.waiter.order.lane;
+  return lane != 0 && std::any_of(sent_.upper_bound(write.first), sent_.end(),
+                                  [lane](const auto& later) { return later.second.pending.waiter.order.lane == lane; });
 }
 
 WaitingWrite RemoteWrites::take(Writes& writes, Writes::iterator at) {
@@ -161,6 +181,7 @@ void RemoteWrites::on_outcomes(NodeId node, Term asked_in, uint64_t last, const 
     if ((lacks_reads || is_indeterminate(reply.status.code())) && !in_doubt_ && told->term == term_) continue;
     FLUX_PROBE("a replica tells the outcome of a write whose leader did not answer");
     if (reply.status.ok()) note_served(sent);
+    if (is_indeterminate(reply.status.code())) fail_passed(sent);
     finished.emplace_back(take(sent_, sent), std::move(reply));
   }
   // Terms never go back in the log, so the log will never have a write of term_ that it does not have yet.
@@ -174,6 +195,7 @@ void RemoteWrites::on_outcomes(NodeId node, Term asked_in, uint64_t last, const 
     }
     api::WriteReply unknown{.status = Status(ErrorCode::kOutcomeUnknown,
                                              "the leader was lost, and no replica remembers the outcome of the write")};
+    fail_passed(sent);
     finished.emplace_back(take(sent_, sent), std::move(unknown));
   }
   if (sent_.empty()) in_doubt_ = false;
@@ -222,7 +244,9 @@ void RemoteWrites::expire(MonoTime now) {
       const WriteWaiter& waiter = at->second.pending.waiter;
       const bool queue_advances = waiter.order.lane != 0 && at->first > newest_served_ && now < patient_until_;
       const bool is_over = std::min(waiter.deadline, at->second.doubt_ends) <= now;
-      if (is_over && (in_doubt_ || !queue_advances)) late.emplace_back(take(writes, at), why);
+      if (!is_over || (!in_doubt_ && queue_advances)) continue;
+      if (is_indeterminate(why.code())) fail_passed(at);
+      late.emplace_back(take(writes, at), why);
     }
   };
   take_late(unsent_, Status(ErrorCode::kUnavailable, "the keys' group has no leader that takes writes"));

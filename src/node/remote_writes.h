@@ -39,6 +39,7 @@ class RemoteWrites {
     Index after;                // the log had this entry before the write was sent
     MonoTime sent_at;           // to the leader of term_
     bool is_overtaken = false;  // a later write of its lane has succeeded, so it must not run again
+    Status refusal = {};        // of the leader, if it has come back
     // Its leader's answer was lost: it waits for its outcome no longer than this. Its deadline stays as it was.
     MonoTime doubt_ends = MonoTime::infinite();
   };
@@ -48,6 +49,9 @@ class RemoteWrites {
   void on_result(Term term, uint64_t number, const Result<std::string_view>& answer);
   WaitingWrite take(Writes& writes, Writes::iterator at);
   void note_served(Writes::iterator served);
+  // A write may have taken effect. The earlier ones of its lane that have come back fail, or they would follow it.
+  void fail_passed(Writes::iterator passing);
+  bool has_later_of_lane_out(const Writes::value_type& write) const;
   void finish(WaitingWrite write, api::WriteReply reply);
   // Asks the next replica for the leader, and for the outcomes of all writes that are with a leader.
   void ask();
