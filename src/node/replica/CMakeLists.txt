@@ -9,5 +9,5 @@ flux_library(node_replica
   DEPS node_storage raft wal engine kv types api env base)
 
 flux_test(node_replica
-  SOURCES evictor_test.cc grouping_test.cc queues_test.cc requests_test.cc work_estimate_test.cc
+  SOURCES evictor_test.cc grouping_test.cc queues_test.cc quota_account_test.cc requests_test.cc work_estimate_test.cc
   DEPS node_replica)

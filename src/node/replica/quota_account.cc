@@ -61,17 +61,20 @@ Status check_command(const QuotaAccount& account, const api::Command& command, b
 
 }  // namespace
 
-void QuotaAccount::note(GroupId group, SpaceUse use) {
+void QuotaAccount::note(GroupId group, ConfigNum config, SpaceUse use) {
   const std::lock_guard lock(mutex_);
+  // The group may have got a shard that the standing still counts for its former owner.
+  if (config > reported_in_) return;
   // Any other group may be among the others of the standing.
   if (const auto found = reported_.find(group); found != reported_.end()) found->second = use;
   add_up();
 }
 
-void QuotaAccount::settle(std::map<GroupId, SpaceUse> reported, const QuotaStanding& standing) {
+void QuotaAccount::settle(std::map<GroupId, SpaceUse> reported, ConfigNum config, const QuotaStanding& standing) {
   const std::lock_guard lock(mutex_);
+  const bool has_notes = std::exchange(reported_in_, config) == config;
   for (auto& [group, use] : reported) {
-    if (const auto newer = reported_.find(group); newer != reported_.end()) use = newer->second;
+    if (const auto newer = reported_.find(group); has_notes && newer != reported_.end()) use = newer->second;
   }
   reported_ = std::move(reported);
   standing_ = standing;

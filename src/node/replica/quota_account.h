@@ -43,10 +43,10 @@ class QuotaAccount {
 
   // Call it before the account is shared.
   void succeed(const QuotaAccount& old) { bytes_ = old.bytes_.load(), keys_ = old.keys_.load(); }
-  // Takes the newest measure of a group that this node leads.
-  void note(GroupId group, SpaceUse use);
-  // Takes the answer to a report of these groups.
-  void settle(std::map<GroupId, SpaceUse> reported, const QuotaStanding& standing);
+  // Takes the newest measure of a group that this node leads, and that has applied the configuration `config`.
+  void note(GroupId group, ConfigNum config, SpaceUse use);
+  // Takes the answer to a report of these groups, which was made in the configuration `config`.
+  void settle(std::map<GroupId, SpaceUse> reported, ConfigNum config, const QuotaStanding& standing);
   // The controller's leader has not answered for a while, or has another quota. Ends the caps until settle().
   void mark_outdated();
   // A cache that finds nothing to evict refuses writes like any keyspace.
@@ -78,8 +78,9 @@ class QuotaAccount {
   }
   void add_up();  // REQUIRES: mutex_ is held
 
-  mutable std::mutex mutex_;  // guards the next three
+  mutable std::mutex mutex_;  // guards the next four
   std::map<GroupId, SpaceUse> reported_;
+  ConfigNum reported_in_;
   QuotaStanding standing_;
   bool is_outdated_ = false;
   std::atomic<uint64_t> bytes_ = 0;

@@ -58,7 +58,7 @@ SpaceUse QuotaGuard::measure(QuotaAccount& account, Urgency urgency) {
     meter.keys = *keys;
   if (steps && meter.left.empty()) begin_pass(meter, account.keyspace);
   if (steps) continue_pass(meter, pause < kMeterPauseFactor ? kHurriedStep : kMeterStep);
-  account.note(replica_.id(), meter.estimate());
+  account.note(replica_.id(), replica_.state_machine().config_num(), meter.estimate());
   return meter.estimate();
 }
 

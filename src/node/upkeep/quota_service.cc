@@ -38,7 +38,8 @@ struct QuotaRound {
       if (has_caps && account->is_cache && use.bytes > cap.bytes)
         use = guard.measure(*account, QuotaGuard::Urgency::kNow);
       if (has_caps && account->is_cache && !replica.evictor().trim(id, use, cap)) cannot_evict.insert(id);
-      account->note(replica.id(), report.parts[id].groups[replica.id()] = use);
+      report.parts[id].groups[replica.id()] = use;
+      account->note(replica.id(), replica.state_machine().config_num(), use);
     }
     if (replica.evictor().has_work()) worker.wake(replica);
   }
@@ -140,7 +141,7 @@ class QuotaService final : public UpkeepService {
         account->mark_outdated();
         continue;
       }
-      account->settle(std::move(round.report.parts[id].groups), standing->second);
+      account->settle(std::move(round.report.parts[id].groups), round.report.config, standing->second);
       account->set_evicts(!round.cannot_evict.contains(id));
       limits->at(id)->set_rate(standing->second.rate);
     }
