@@ -352,5 +352,15 @@ TEST(Scrub, ARepairWaitsWhileItsReplicaInstallsASnapshot) {
   nodes.expect_repaired(0);
 }
 
+TEST(Scenario, a_read_that_waits_in_a_replica_that_stops_goes_to_another_one) {
+  Nodes nodes(5, 3);
+  const size_t follower = (nodes.wait_leader() + 1) % 3;
+  ASSERT_TRUE(nodes.put(follower, "k", "v").ok());
+  const Pending<Seen> read = nodes.begin_get(follower, "k");
+  nodes.in_turn(follower, [&] { nodes.replica(follower).halt({ErrorCode::kDataLoss, "the state differs"}); });
+  ASSERT_TRUE(nodes.until([&] { return read->has_value(); }));
+  EXPECT_EQ((*read)->value, "v") << (*read)->status.to_string();
+}
+
 }  // namespace
 }  // namespace flux::sim

@@ -90,7 +90,7 @@ TEST(Scenario, R37_apply_error_deterministic) {
   nodes.until([&] { return !nodes.replica(victim).halt_reason().ok(); });
   const auto stale = nodes.begin_get(victim, "k", api::Consistency::kStale);
   nodes.until([&] { return read->has_value() && write->has_value() && stale->has_value(); });
-  EXPECT_FALSE((*read)->status.ok());
+  EXPECT_EQ((*read)->value, "poison") << "from another node";
   EXPECT_FALSE((*write)->status.ok());
   EXPECT_EQ((*stale)->value, "poison") << "from another node";
   EXPECT_EQ(nodes.applied(victim) + 1, poison);

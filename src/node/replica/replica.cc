@@ -363,6 +363,7 @@ void Replica::on_role_change(const raft::RoleChange& change) {
 
 void Replica::on_halted() {
   applier_.abandon();
+  reads_.retire();  // another replica can answer them
   // The core will not answer these requests any more.
   fail_all(Status(ErrorCode::kUnavailable, "the replica has stopped"));
   host_.halted(*this, context_.halted);
