@@ -77,7 +77,8 @@ class SlowSubscriber final : public Actor {
     const uint64_t number = std::strtoull(message.c_str(), nullptr, 10);
     uint64_t& least = next_of_burst_[number / kBurst];
     if (message != padded(number, kMessageBytes) || number < least)
-      report(fmt::format("message {} of a burst is damaged, repeated or late", number));
+      report(fmt::format("message {} of a burst, of {} bytes, is damaged or comes where {} is the first possible one",
+                         number, message.size(), least));
     least = number + 1;
   }
 

@@ -192,6 +192,8 @@ class Client final : public api::KvService {
   Relayed take_relayed();
   void fail_relayed(RelayDone done, Status why);
   const std::string* choose_relay_node();  // null: none is connected
+  // Fails the requests that are with that node, so that its subscribers end.
+  void leave_relay_node();
   // --- client_lanes.cc
   Lane* lane_of(const Open& open);
   // Whether the write may be sent now. If not, it is attempted when its turn has come.
@@ -257,7 +259,8 @@ class Client final : public api::KvService {
   std::map<std::string, uint64_t> connections_;  // how many there have been, by the address of the node
   std::map<uint64_t, Open> open_;
   std::map<uint64_t, Lane> lanes_;
-  std::deque<Relayed> to_relay_;  // Invariant: the first waits for a login, or for room in its link
+  std::deque<Relayed> to_relay_;         // Invariant: the first waits for a login, or for room in its link
+  std::map<uint64_t, Relayed> relayed_;  // sent and not answered, by their places
   uint64_t relayed_count_ = 0;
   std::string relay_node_;
   size_t open_bytes_ = 0;

@@ -116,6 +116,25 @@ TEST_F(ClientLinkTest, a_relayed_request_logs_in_again_once) {
   }
 }
 
+TEST_F(ClientLinkTest, a_relayed_request_ends_when_another_node_has_a_later_timeline) {
+  client->set_endpoints({{"far", 1}, {"near", 1}});
+  loop.settle();
+  const auto greet_from = [&](env::testing::FakeWire& node, uint64_t recovery) {
+    net::Hello hello{.cluster = net::ClusterId(7), .node = NodeId(1 + recovery), .name = "n", .versions = {}};
+    hello.recovery = recovery;
+    node.give(net::testing::framed(net::kHelloAcceptedType, 0, net::encode_hello(hello)));
+    loop.settle();
+  };
+  greet_from(*network.dialled.at(network.dialled.size() - 2), 0);
+  std::optional<ErrorCode> outcome;
+  client->relay("listen", std::make_shared<Identity>(),
+                [&](const Result<std::string_view>& result) { outcome = result.status().code(); });
+  loop.settle();
+  EXPECT_EQ(outcome, std::nullopt);
+  greet_from(*wire(), 1);
+  EXPECT_EQ(outcome, ErrorCode::kOutcomeUnknown);
+}
+
 TEST_F(ClientLinkTest, other_refusals_are_passed_on) {
   greet();
   for (const ErrorCode code : {ErrorCode::kOverloaded, ErrorCode::kOutOfMemory, ErrorCode::kTooLarge,

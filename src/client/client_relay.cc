@@ -55,6 +55,12 @@ const std::string* Client::choose_relay_node() {
   return first == nodes_.end() ? nullptr : &(relay_node_ = first->first);
 }
 
+// A subscriber that stayed would listen at the next node, which lacks its channels or has the same messages.
+void Client::leave_relay_node() {
+  for (auto& [place, relayed] : std::exchange(relayed_, {}))
+    fail_relayed(std::move(relayed.done), {ErrorCode::kOutcomeUnknown, "the node belongs to an earlier timeline"});
+}
+
 void Client::send_relayed() {
   while (!to_relay_.empty()) {
     const std::string* const node = choose_relay_node();
@@ -75,14 +81,16 @@ void Client::send_relayed() {
         send_relayed();
       });
     }
-    Relayed relayed = take_relayed();
+    Relayed next = take_relayed();
     std::string body;
     Encoder(body).varint(*number);
-    body += relayed.request;
+    body += next.request;
+    const uint64_t place = next.place;
+    relayed_.emplace(place, std::move(next));
     call(*node, net::WireMessage::kRelayAs, {}, body,
-         [this, alive = alive_, at = *node, number = *number,
-          relayed = std::move(relayed)](Result<std::string_view> bytes) mutable {
-           if (!*alive) return;
+         [this, alive = alive_, at = *node, number = *number, place](Result<std::string_view> bytes) {
+           if (!*alive || !relayed_.contains(place)) return;
+           Relayed relayed = std::move(relayed_.extract(place).mapped());
            const Result<net::WireAnswer> answer = bytes.ok() ? net::decode_wire_answer(*bytes) : bytes.status();
            if (!answer.ok()) return fail_relayed(std::move(relayed.done), answer.status());
            if (answer->config > looked_at_) ask_map(at);

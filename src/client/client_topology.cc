@@ -15,6 +15,7 @@ void Client::on_greeting(const std::string& node, const net::Hello& theirs) {
   for (const auto& [address, link] : nodes_) {
     if (address != node) outdated_.insert(address);
   }
+  if (relay_node_ != node) leave_relay_node();
   is_map_outdated_ = true;
   asking_map_ = false;
   looked_at_ = {};
