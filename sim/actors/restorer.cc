@@ -55,6 +55,13 @@ void add_keys(const engine::Snapshot& state, const api::KeyRange& range, const c
   }
 }
 
+std::string describe(const Contents& contents, const std::string& key) {
+  const auto found = contents.find(key);
+  if (found == contents.end()) return "nothing";
+  return fmt::format("version {}, due at {}", to_string(found->second.version),
+                     found->second.due.value_or(WallMillis()));
+}
+
 // Returns a key that a restore has lost, changed or made up; empty if there is none.
 std::string first_difference(const Contents& expected, const Contents& found, WallMillis now) {
   for (const auto& [key, stored] : expected) {
@@ -86,6 +93,13 @@ struct NewCluster {
         add_keys(*cluster->replica(0, group)->engine().snapshot(), {}, *cluster->cluster_state(0)->config, all);
     }
     return all;
+  }
+
+  WallMillis newest_clock() {
+    WallMillis newest = world.wall_now();
+    for (const GroupId group : cluster->all_groups())
+      newest = std::max(newest, cluster->replica(0, group)->state_machine().clock());
+    return newest;
   }
 
   World world;
@@ -197,8 +211,12 @@ class Restorer final : public Actor {
       if (key.starts_with(fmt::format("default/{}", kReceiptPrefix))) receipts.insert(key.substr(key.find('/') + 1));
     }
     if (receipts_ != nullptr) check_receipts(moment, receipts);
-    const std::string key = first_difference(expected, found, target.world.wall_now());
-    if (!key.empty()) report(fmt::format("a whole restore has lost, changed or made up {}", key));
+    // The new logs go on from the clock of the old ones, which a fast clock has set.
+    const WallMillis ahead = target.world.wall_now() + static_cast<uint64_t>(stage_.wall_error_max / Millis(1));
+    const std::string key = first_difference(expected, found, std::min(target.newest_clock(), ahead));
+    if (key.empty()) return;
+    report(fmt::format("a whole restore has lost, changed or made up {}: {} instead of {}, at {}", key,
+                       describe(found, key), describe(expected, key), target.world.wall_now()));
   }
 
   // Without faults a restore needs one of these reasons to refuse.
