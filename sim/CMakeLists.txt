@@ -69,7 +69,7 @@ if(FLUX_TESTS)
     LABEL sim)
   flux_test(scenario_scale
     SOURCES pipeline_budget_test.cc scenario_many_nodes_test.cc
-    DEPS scenario
+    DEPS scenario trial
     LABEL sim
     TIMEOUT 1500)
   flux_test(scenario

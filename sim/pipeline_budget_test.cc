@@ -1,6 +1,8 @@
 // Goal: a pipeline takes one commit, whatever it mixes.
+#include <fmt/core.h>
 #include <gtest/gtest.h>
 
+#include "actors/command_source.h"
 #include "pipelines.h"
 
 namespace flux::sim {
@@ -21,6 +23,54 @@ void expect_one_commit_for_each_pipeline(size_t nodes_after_leader) {
 TEST(PipelineBudget, one_sync_at_the_leader) { expect_one_commit_for_each_pipeline(0); }
 
 TEST(PipelineBudget, one_sync_through_a_follower) { expect_one_commit_for_each_pipeline(1); }
+
+std::string encoded(const model::Words& words) {
+  std::string bytes = fmt::format("*{}\r\n", words.size());
+  for (const std::string& word : words) bytes += fmt::format("${}\r\n{}\r\n", word.size(), word);
+  return bytes;
+}
+
+// Counts the syncs of forty operations, in which the requests stand between a read and a write.
+class Sandwiches : public ::testing::TestWithParam<size_t> {
+ protected:
+  static constexpr uint64_t kSyncsMax = 4;
+
+  uint64_t syncs_with(const std::string& requests) {
+    // Single reads let the connection forget its last pipeline.
+    for (int i = 0; i < 8; ++i) client_.exchange("GET k0\nGET k1\n");
+    std::string pipeline = "SET k0 value\n";
+    for (int i = 0; i < 13; ++i) pipeline += "GET k0\n" + requests + "SET k0 value\n";
+    const uint64_t before = nodes_.fs(leader_).counts().syncs;
+    client_.exchange(pipeline);
+    return nodes_.fs(leader_).counts().syncs - before;
+  }
+
+  Nodes nodes_{91, 3, [](size_t, node::NodeOptions& options) { options.wal_segment_bytes = 64_MiB; }};
+  const size_t leader_ = nodes_.wait_leader();
+  PipelineClient client_{nodes_, (leader_ + GetParam()) % nodes_.size()};
+};
+
+TEST_P(Sandwiches, no_command_on_keys_is_a_barrier_unless_it_may_block) {
+  CommandSource source("k:", false, Rng(1));
+  const std::vector<std::string_view> names = CommandSource::names();
+  for (size_t row = 0; row < names.size(); ++row) {
+    std::optional<DrawnCommand> command;
+    while (!command) command = source.draw_row(row);
+    if (command->may_block) continue;
+    EXPECT_LE(syncs_with(encoded(command->words)), kSyncsMax) << encoded(command->words);
+  }
+}
+
+TEST_P(Sandwiches, no_program_and_no_message_is_a_barrier) {
+  for (const char* const requests :
+       {"EVAL \"return redis.call('incr', KEYS[1])\" 1 c\n", "EVAL \"return redis.call('get', KEYS[1])\" 1 k0\n",
+        "EVAL \"return redis.call('incr', ARGV[1])\" 0 c\n", "EVAL \"return redis.call('publish', 'c', 1)\" 0\n",
+        "MULTI\nINCR c\nEXPIRE c 600\nEXEC\n", "MULTI\nGET c\nINCR c\nEXEC\n", "MULTI\nINCR c\nPUBLISH c 1\nEXEC\n",
+        "PUBLISH c 1\n", "SPUBLISH c 1\n", "ECHO 1\n", "XREAD STREAMS s 0\n"})
+    EXPECT_LE(syncs_with(requests), kSyncsMax) << requests;
+}
+
+INSTANTIATE_TEST_SUITE_P(NodesAfterLeader, Sandwiches, ::testing::Values(0, 1));
 
 }  // namespace
 }  // namespace flux::sim

@@ -29,10 +29,16 @@ void PipelineClient::send(std::string_view commands, size_t times) {
   std::string bytes;
   for (const size_t end = count_ + times; count_ < end; ++count_)
     bytes += fmt::format(fmt::runtime(commands), count_ % kPipelineKeys, 7 * count_ % kPipelineKeys);
-  received_ = "\n";
-  nodes_.in_turn(node_, [&] { stream_->send(bytes + "PING\n"); });
+  const std::string replies = exchange(bytes);
+  FLUX_CHECK(!replies.starts_with('-') && replies.find("\n-") == std::string::npos, "{}", replies);
+}
+
+std::string PipelineClient::exchange(const std::string& requests) {
+  received_.clear();
+  nodes_.in_turn(node_, [&] { stream_->send(requests + "PING\n"); });
   const bool has_ended = nodes_.until([this] { return received_.ends_with("+PONG\r\n"); });
-  FLUX_CHECK(has_ended && received_.find("\n-") == std::string::npos, "{}", received_);
+  FLUX_CHECK(has_ended, "{}", received_);
+  return received_;
 }
 
 }  // namespace flux::sim

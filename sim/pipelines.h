@@ -34,6 +34,8 @@ class PipelineClient final : private env::StreamHandler {
   PipelineClient(Nodes& nodes, size_t node);
   // Sends the commands so many times in one pipeline, and waits for the replies. None may be an error.
   void send(std::string_view commands, size_t times);
+  // Sends encoded requests, and returns their replies.
+  std::string exchange(const std::string& requests);
 
  private:
   size_t on_data(env::Stream&, std::string_view data) override { return received_.append(data), data.size(); }

@@ -392,5 +392,26 @@ TEST(RequestCodec, a_mixed_run_has_only_commands_with_one_key) {
   EXPECT_EQ(decode_one_request(bytes, decoded).code(), ErrorCode::kCorruption);
 }
 
+TEST(RequestCodec, a_link_ends_with_its_place_in_its_chain) {
+  const Command commands[] = {Look{.key = "k"}, SetExpiry{.key = "k"}};
+  const ChainLink link{.chain = 7, .place = 2, .is_last = true};
+  std::string whole, run;
+  EXPECT_FALSE(append_request(whole, {.commands = commands, .session = {1, 1}, .link = link}).ok());
+  ASSERT_TRUE(append_request(whole, {.commands = {commands + 1, 1}, .link = link}).ok());
+  ASSERT_TRUE(append_request(run, {.commands = commands, .mixed_run = MixedRun{1}, .link = link}).ok());
+  EXPECT_TRUE(whole.ends_with(std::string_view("\x2a\7\0\0\0\2\0\0\0\1\0", 11))) << hex(whole);
+  EXPECT_TRUE(run.ends_with(std::string_view("\x2a\7\0\0\0\2\0\0\0\1\1\1\0", 13))) << hex(run);
+  DecodedRequest decoded;
+  ASSERT_TRUE(decode_one_request(run, decoded).ok());
+  EXPECT_EQ(decoded.version, kVersion4);
+  EXPECT_EQ(decoded.commands.size(), 2U);
+  EXPECT_EQ(decoded.view().link.value().place, 2U);
+  EXPECT_EQ(decoded.view().mixed_run.value().firm_commands, 1U);
+  ASSERT_TRUE(decode_one_request(whole, decoded).ok());
+  EXPECT_FALSE(decoded.view().mixed_run);
+  whole[whole.size() - 2] = 2;
+  EXPECT_EQ(decode_one_request(whole, decoded).code(), ErrorCode::kCorruption);
+}
+
 }  // namespace
 }  // namespace flux::api

@@ -7,6 +7,7 @@ constexpr std::string_view kLoading = "FluxKV is loading a backup; see 'fluxctl 
 constexpr std::string_view kNoReplicas = "too few standbys answer; ";
 constexpr std::string_view kFeedNotBegun = "this group has not begun the feed of the keyspace yet";
 constexpr std::string_view kReplyNotKept = "the request was applied, but its reply was too large to keep";
+constexpr std::string_view kOutOfTurn = "the request does not follow the link before it; nothing was done";
 
 }  // namespace
 
@@ -96,6 +97,12 @@ Status reply_not_kept() { return {ErrorCode::kOutcomeUnknown, std::string(kReply
 
 bool is_reply_not_kept(const Status& status) {
   return status.code() == ErrorCode::kOutcomeUnknown && status.message() == kReplyNotKept;
+}
+
+Status out_of_turn() { return {ErrorCode::kCancelled, std::string(kOutOfTurn)}; }
+
+bool is_out_of_turn(const Status& status) {
+  return status.code() == ErrorCode::kCancelled && status.message() == kOutOfTurn;
 }
 
 std::string resp_error(const Status& status) {

@@ -43,4 +43,8 @@ bool is_feed_not_begun(const Status& status);
 Status reply_not_kept();
 bool is_reply_not_kept(const Status& status);
 
+// The refusal of an api::ChainLink that its leader does not expect. Its code is kCancelled, which nobody retries.
+Status out_of_turn();
+bool is_out_of_turn(const Status& status);
+
 }  // namespace flux::api

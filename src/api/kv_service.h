@@ -74,11 +74,21 @@ enum class CrossGroup : uint8_t {
 constexpr CrossGroup last_of(CrossGroup) { return CrossGroup::kOrdered; }
 
 // Makes a request a mixed run: reads and writes of one key each, which take effect in order, each at its own version
-// (docs/design/0002-read-write-order.md). A leader refuses the whole run with kTooLarge if it is much work. So the
-// caller must send no later write of the lane to that group until it has the answer. REQUIRES: cluster version 3.
+// (docs/design/0002-read-write-order.md). A leader refuses the whole run with kTooLarge if it is much work. So until
+// it has the answer, the caller may send that group only further links of its chain. REQUIRES: cluster version 3.
 struct MixedRun {
   // The leader makes room for the reads among so many first commands. A later read may get the result kOverloaded.
   uint32_t firm_commands = 0;
+};
+
+// Makes a request a link of a chain. A leader takes a link only if the request of the lane that it has taken last is
+// the link before. Otherwise the answer is api::out_of_turn(). So the caller can send a refused link again in its
+// place, although it has sent later ones (docs/design/0002-read-write-order.md). REQUIRES: cluster version 4, and a
+// lane.
+struct ChainLink {
+  uint32_t chain = 0;  // another number than that of the lane's earlier chains
+  uint32_t place = 0;  // from 0
+  bool is_last = false;
 };
 
 // Commands that take effect together or not at all, in order, at one version.
@@ -104,6 +114,7 @@ struct WriteRequest {
   // For the pop of a blocked client: the number that the leader gave its offer (types/await.h). 0: none.
   uint64_t offer = 0;
   std::optional<MixedRun> mixed_run = {};
+  std::optional<ChainLink> link = {};
 };
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.
@@ -266,6 +277,8 @@ class KvService {
   // The group that serves a key now, so that callers can join requests that would go the same way. nullopt: not known,
   // or nothing would be gained.
   virtual std::optional<GroupId> group_for_run(KeyspaceRef, std::string_view /*key*/) const { return std::nullopt; }
+  // The group that serves all keys now. nullopt: there are several, or it is not known.
+  virtual std::optional<GroupId> only_group() const { return std::nullopt; }
 };
 
 }  // namespace flux::api

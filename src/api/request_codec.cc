@@ -66,6 +66,7 @@ enum class Op : uint8_t {
   kUseKeyspace = 39,
   kOffer = 40,
   kMixedRun = 41,
+  kLink = 42,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -435,6 +436,7 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       return {};
     case Op::kRun:
     case Op::kMixedRun:
+    case Op::kLink:
       return Status(ErrorCode::kCorruption, "the mark of a run is not its last command");
     case Op::kOffer:
       return Status(ErrorCode::kCorruption, "the offer of a request is not its last command");
@@ -472,11 +474,31 @@ bool is_valid_mixed_run(const WriteRequest& run) {
          std::ranges::all_of(run.commands, fits_mixed_run);
 }
 
-bool is_mark(Op op) { return op == Op::kRun || op == Op::kOffer || op == Op::kMixedRun; }
+bool is_valid_link(const WriteRequest& link) {
+  return link.session.client == 0 && link.offer == 0 && !link.commands.empty();
+}
+
+bool is_mark(Op op) { return op == Op::kRun || op == Op::kOffer || op == Op::kMixedRun || op == Op::kLink; }
+
+void append_mark(Encoder& encoder, const WriteRequest& request) {
+  encoder.u8(static_cast<uint8_t>(request.link ? Op::kLink : Op::kMixedRun));
+  if (request.link) {
+    encoder.u32(request.link->chain);
+    encoder.u32(request.link->place);
+    encoder.u8(request.link->is_last ? 1 : 0);
+    encoder.u8(request.mixed_run ? 1 : 0);
+  }
+  if (request.mixed_run) encoder.u16(static_cast<uint16_t>(request.mixed_run->firm_commands));
+}
 
 // The last operation of a request may say something about the others.
 void decode_mark(Decoder& decoder, Op op, uint8_t flags, DecodedRequest& request) {
-  if (op == Op::kMixedRun) {
+  if (op == Op::kLink) {
+    request.link = ChainLink{.chain = decoder.u32(), .place = decoder.u32(), .is_last = read_bool(decoder)};
+    if (!is_valid_link(request.view())) decoder.fail();
+    if (!read_bool(decoder)) return;
+  }
+  if (op == Op::kMixedRun || op == Op::kLink) {
     request.mixed_run = MixedRun{.firm_commands = decoder.u16()};
     if (!is_valid_mixed_run(request.view())) decoder.fail();
     return;
@@ -521,6 +543,7 @@ Status decode_request(std::string_view body, DecodedRequest& request) {
   request.has_scripts = request.is_run = false;
   request.offer = 0;
   request.mixed_run.reset();
+  request.link.reset();
   for (Command& command : request.commands) {
     const uint8_t op = decoder.u8();
     request.version = std::max(request.version, kOperationVersions[op]);
@@ -611,6 +634,7 @@ Status append_request(std::string& out, const WriteRequest& request) {
     return Status(ErrorCode::kInvalidArgument, "the comparisons of a transaction are not its first commands");
   }
   if (request.mixed_run && !is_valid_mixed_run(request)) return invalid_argument("the request cannot be a mixed run");
+  if (request.link && !is_valid_link(request)) return invalid_argument("the request cannot be a link of a chain");
   const size_t start = out.size();
   Encoder encoder(out);
   encoder.u32(0);
@@ -630,7 +654,7 @@ Status append_request(std::string& out, const WriteRequest& request) {
   }
   if (request.trace) append_trace(encoder, *request.trace);
   const bool has_offer = request.offer != 0 && may_use_offer(request.commands);
-  encoder.varint(request.commands.size() + (has_offer || request.mixed_run ? 1 : 0));
+  encoder.varint(request.commands.size() + (has_offer || request.mixed_run || request.link ? 1 : 0));
   Status status;
   for (const Command& command : request.commands) {
     status = check_limits(command);
@@ -652,10 +676,7 @@ Status append_request(std::string& out, const WriteRequest& request) {
     return status;
   }
   if (has_offer) encoder.u8(static_cast<uint8_t>(Op::kOffer)), encoder.varint(request.offer);
-  if (request.mixed_run) {
-    encoder.u8(static_cast<uint8_t>(Op::kMixedRun));
-    encoder.u16(static_cast<uint16_t>(request.mixed_run->firm_commands));
-  }
+  if (request.mixed_run || request.link) append_mark(encoder, request);
   put_fixed_at(out.data() + start, static_cast<uint32_t>(out.size() - start - kSizeBytes));
   return {};
 }

@@ -11,7 +11,7 @@
 //   origin   node (4) | number (8)
 //   command  op (1) | fields in the order of the structs in api/command.h: varints, and strings with a varint length
 //            In a run, the last command is op 36 without fields. If there is an offer, it is op 40 with its number.
-//            In a mixed run, it is op 41 with the number of firm commands.
+//            In a mixed run, it is op 41 with the number of firm commands. In a link of a chain, it is op 42.
 #pragma once
 
 #include <optional>
@@ -86,6 +86,7 @@ struct DecodedRequest {
   uint64_t offer = 0;
   ClusterVersion version;  // the lowest one that has all its operations and flags
   std::optional<MixedRun> mixed_run = {};
+  std::optional<ChainLink> link = {};
 
   WriteRequest view() const {
     return {.commands = commands,
@@ -95,7 +96,8 @@ struct DecodedRequest {
             .session = session,
             .trace = trace,
             .offer = offer,
-            .mixed_run = mixed_run};
+            .mixed_run = mixed_run,
+            .link = link};
   }
 };
 

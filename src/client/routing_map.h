@@ -33,6 +33,10 @@ class RoutingMap {
   GroupId group_of(api::KeyspaceRef keyspace, std::string_view key) const;
   // All groups that own a shard, ascending.
   const std::vector<GroupId>& groups() const { return groups_; }
+  // nullopt: there are several groups, or none.
+  std::optional<GroupId> only_group() const {
+    return groups_.size() == 1 ? std::optional(groups_.front()) : std::nullopt;
+  }
 
   // A range of adjacent encoded keys of one keyspace that have the same owner.
   struct Run {

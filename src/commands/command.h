@@ -28,7 +28,7 @@ using Handler = void (*)(Call& call, Arguments arguments);
 // effects keep the order of the pipeline.
 enum class Effect : uint8_t {
   kNone,       // affects only the connection, or no key
-  kRead,       // may overlap with other reads. Also PUBLISH: its message must not overtake earlier writes
+  kRead,       // may overlap with other reads. Also PUBLISH
   kReadValue,  // a read that needs only the values of its keys, so it can also run in the log, between writes
   kWrite,      // may overlap with other writes
 };
@@ -152,6 +152,7 @@ struct Command : Rules, Particulars {
   int key_step;
   const types::Row* row = nullptr;  // if src/types declares it
   bool has_movable_keys = false;    // only the parser of its row finds them all
+  bool wakes_waiters = false;       // it adds to a type for which clients can block
 
   // The table sets these.
   acl::CommandId rule = acl::kNoCommand;  // its name in access rules

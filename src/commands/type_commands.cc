@@ -126,6 +126,8 @@ void add_type_commands(Rows& rows) {
     command.row = &oldest;
     if (row.name == "json.set" || row.name == "json.del") command.access = access_of_json_write;
     command.has_movable_keys = row.keys.are_movable;
+    command.wakes_waiters =
+        command.may_add_data() && (row.group == "list" || row.group == "stream" || row.group == "sorted-set");
   }
 }
 

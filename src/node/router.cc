@@ -333,6 +333,7 @@ void Router::route_by_newest_map(WaitingWrite write) {
 }
 
 void Router::scatter(const api::WriteRequest& request, WriteWaiter whole) {
+  if (request.link) return answer_later(worker_.loop(), std::move(whole.done), {.status = api::out_of_turn()});
   Result<std::vector<client::WritePart>> parts = client::split_write(routes(), request);
   if (!parts.ok()) return answer_later(worker_.loop(), std::move(whole.done), {.status = parts.status()});
   FLUX_PROBE("a write concerns several groups");

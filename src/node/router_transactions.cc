@@ -3,6 +3,7 @@
 
 #include "api/command_scope.h"
 #include "api/elements.h"
+#include "api/errors.h"
 #include "api/limits.h"
 #include "base/crc32c.h"
 #include "base/planted.h"
@@ -123,6 +124,8 @@ void Router::coordinate(WaitingWrite write) {
   const std::string_view request =
       is_wrapped ? std::get<kv::Run>(kv::step_of(write.request).value()).request : write.request;
   if (Status status = api::decode_one_request(request, decoded_); !status.ok()) return fail(std::move(status));
+  // No leader could tell whether it follows the link before it.
+  if (decoded_.link && decoded_.link->place > 0) return fail(api::out_of_turn());
   const InLane& order = write.waiter.order;
   const bool follows = order.home == this && order.epoch != 0;
   const GroupId group = follows ? lanes_.group_of(order.lane) : choose_coordinator(routes(), decoded_);

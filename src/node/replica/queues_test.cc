@@ -7,6 +7,7 @@
 
 #include "api/limits.h"
 #include "base/codec.h"
+#include "node/replica/chains.h"
 #include "node/replica/outcomes.h"
 #include "node/replica/read_queue.h"
 #include "node/replica/work_marks.h"
@@ -382,6 +383,35 @@ TEST_F(ReadQueueTest, all_reads_are_counted_and_taken_away_but_those_that_wait_f
   EXPECT_EQ(slots_.taken(), 1u);
   queue_.take_expiring(2);
   EXPECT_EQ(slots_.taken(), 0u);
+}
+
+class ChainsTest : public testing::Test {
+ protected:
+  bool takes(uint64_t lane, uint32_t chain, uint32_t place, size_t work_bytes = 1) {
+    const api::ChainLink link{.chain = chain, .place = place};
+    const bool is_admitted = chains_.admits(lane, link, work_bytes);
+    if (is_admitted) chains_.note_taken(lane, link, work_bytes);
+    return is_admitted;
+  }
+
+  Chains chains_;
+};
+
+TEST_F(ChainsTest, a_link_needs_the_one_before_it_in_its_lane) {
+  EXPECT_FALSE(takes(1, 1, 1));
+  EXPECT_TRUE(takes(1, 1, 0) && takes(2, 1, 0) && takes(1, 1, 1) && takes(2, 1, 1));
+  EXPECT_FALSE(takes(1, 1, 3));
+  EXPECT_FALSE(takes(1, 1, 2)) << "the chain has ended with the refusal";
+  EXPECT_FALSE(takes(2, 2, 2)) << "the link belongs to another chain";
+  EXPECT_TRUE(takes(1, 2, 0));
+  chains_.forget_all();
+  EXPECT_FALSE(takes(1, 2, 1));
+}
+
+TEST_F(ChainsTest, a_chain_has_the_work_of_one_entry) {
+  EXPECT_TRUE(takes(1, 1, 0, api::kEntryWorkTarget - 1) && takes(1, 1, 1));
+  EXPECT_FALSE(takes(1, 1, 2));
+  EXPECT_TRUE(takes(1, 2, 0) && takes(1, 2, 1));
 }
 
 TEST(WorkMarks, hours_of_work_are_remembered_and_the_last_minute_exactly) {

@@ -38,6 +38,7 @@ struct ExpectedWork {
   uint32_t bytes = 0;      // of values that it will copy, beyond its own
   bool is_staged = false;  // it must pass the ScriptStage, although it may have no scripts
   bool copies = false;     // it may store another whole value
+  bool is_link = false;    // of a chain, which the ScriptStage keeps in order
 };
 
 // The callback of a write, and the rules for its request. The bytes of the request are separate, because they may

@@ -6,7 +6,9 @@
 #include <utility>
 
 #include "api/command_scope.h"
+#include "api/errors.h"
 #include "base/log.h"
+#include "base/planted.h"
 #include "base/probe.h"
 #include "node/replica/work_clock.h"
 #include "node/replica/work_estimate.h"
@@ -193,11 +195,35 @@ void ScriptStage::prefetch_keys(std::string_view& requests) {
 }
 
 bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
-  const bool is_looked_at = api::has_scripts(bytes) || waiter.work.is_staged;
-  if (running_ == nullptr && !is_looked_at && !is_locking_) return batch.add_unchanged(bytes, waiter);
+  const bool is_plain = !api::has_scripts(bytes) && !waiter.work.is_staged && !waiter.work.is_link;
+  if (running_ == nullptr && is_plain && !is_locking_) return batch.add_unchanged(bytes, waiter);
   waiter.allow_time_for(bytes.size(), host_.replica_options().request_timeout);
   head_ = waiter.script_head;
   decode_with_head(bytes, head_, request_);
+  return request_.link ? stage_link(batch, bytes, waiter) : stage_decoded(batch, bytes, waiter);
+}
+
+// The next link is expected only once this one is in the entry, and will not be refused there for its shard.
+bool ScriptStage::stage_link(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  const api::ChainLink link = *request_.link;
+  const uint64_t lane = waiter.order.lane;
+  const size_t work_bytes = waiter.work.bytes;
+  const bool will_wait = (running_ != nullptr || is_locking_) && latched_lanes_.contains(lane);
+  if (will_wait) return stage_decoded(batch, bytes, waiter);
+  if (!chains_.admits(lane, link, work_bytes) && !is_planted("link_passes_refused_link")) {
+    FLUX_PROBE("a link of a chain is out of turn");
+    return refuse(waiter, api::out_of_turn());
+  }
+  if (!batch.catch_up(host_.loop())) return false;
+  const bool is_served = batch.speculation.serves(request_);
+  const size_t taken = batch.staged.asked.waiters.size();
+  if (!stage_decoded(batch, bytes, waiter)) return false;
+  if (is_served && batch.staged.asked.waiters.size() > taken) chains_.note_taken(lane, link, work_bytes);
+  return true;
+}
+
+bool ScriptStage::stage_decoded(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
+  const bool is_looked_at = request_.has_scripts || waiter.work.is_staged;
   const bool kills = request_.commands.size() == 1 && std::holds_alternative<api::KillScript>(request_.commands[0]);
   const bool is_behind = !kills && latched_lanes_.contains(waiter.order.lane);
   if (running_ != nullptr && (is_behind || is_latched(request_))) return keep_latched(bytes, waiter);
@@ -421,6 +447,7 @@ void ScriptStage::abandon() {
   finished_.reset();
   if (running_ != nullptr) running_->is_killed = running_->is_abandoned = true;
   running_.reset();
+  chains_.forget_all();
   release_latches();
 }
 

@@ -7,6 +7,8 @@
 // While transactions over groups hold locks here, every entry passes the stage. Requests for locked keys are latched
 // too, and a script that needs another group goes to the coordinator (script_stage_locks.cc).
 //
+// The links of chains pass the stage, too, because only here the order and the fate of requests are certain.
+//
 // Owned by one worker; not thread-safe.
 #pragma once
 
@@ -18,6 +20,7 @@
 #include <string>
 
 #include "kv/speculation.h"
+#include "node/replica/chains.h"
 #include "node/replica/coordinator.h"
 #include "node/replica/lock_queue.h"
 #include "node/replica/write_queue.h"
@@ -79,6 +82,8 @@ class ScriptStage {
   void prefetch_keys(std::string_view& requests);
   // These return false if the request, and all after it, must wait for a later entry. Otherwise they take the waiter.
   bool stage(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
+  bool stage_link(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
+  bool stage_decoded(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
   // `bytes` are those of request_.
   bool fits_log(std::string_view bytes) const;
   bool try_out(Batch& batch, std::string_view bytes, WriteWaiter& waiter);
@@ -126,6 +131,7 @@ class ScriptStage {
   std::multiset<std::string> slow_texts_;     // of the scripts that wait for the thread
   api::DecodedRequest request_;               // the one that is being staged
   api::SharedText head_;                      // of its script
+  Chains chains_;
   LockQueue locks_{state_machine_};
   bool is_locking_ = false;  // there may be locks, or requests that wait for them or for the coordinator
   // Scripts that have needed another group lately, and until when their calls are not tried here.

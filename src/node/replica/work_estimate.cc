@@ -101,8 +101,9 @@ size_t WorkEstimate::answer_bytes_of(const api::Look& look) {
     case kHashGet:
       return bytes_of_fields(look.key, arguments);
     case kHashSample:
-    case kHashScan:
       return api::kScanBytesTarget;
+    case kHashScan:
+      return std::min(api::kScanBytesTarget, bytes_of_elements(look.key, UINT64_MAX));
     case kOperation: {
       const Result<api::Operation> operation = types::operation_of(arguments, {});
       if (!operation.ok() || !operation->has(api::Operation::kReturnsMuch)) return 0;

@@ -95,6 +95,7 @@ void WritePath::refuse(WriteWaiter waiter, const Status& why) {
 
 Status WritePath::estimate_work(const api::WriteRequest& request, bool is_run, ExpectedWork& work) {
   if (!queue_.has_gathered() && !queue_.has_proposed()) work_.forget();
+  work.is_link = request.link.has_value();
   if (replica_.install) return {};
   if (quotas_.has_quotas()) [[unlikely]]
     FLUX_RETURN_IF_ERROR(quotas_.check(request));
@@ -104,6 +105,7 @@ Status WritePath::estimate_work(const api::WriteRequest& request, bool is_run, E
     work = work_.of(request.keyspace, request.commands);
   }
   if (is_run) work = {};  // its size bounds what it copies
+  work.is_link = request.link.has_value();
   if (evictor_.counts_uses()) evictor_.note_request(request.keyspace.id, request.commands, host_.wall_now());
   if (ahead_.is_needed()) work_.add_reads(request.commands.size(), work);
   return {};
@@ -228,7 +230,10 @@ void WritePath::route(WaitingWrite write) {
       return replica_.wake();
     }
     // A new leader may have yet to apply the entry that raises the version. Until then, the write waits.
-    if (replica_.leads_with_newest_state()) return refuse(std::move(write.waiter), allowed);
+    if (replica_.leads_with_newest_state()) {
+      const bool lacks_chains = state_machine_.proposal().link && state_machine_.cluster_version() < kVersion4;
+      return refuse(std::move(write.waiter), lacks_chains ? api::out_of_turn() : allowed);
+    }
   }
   const NodeId leader = core().leader();
   if (wait || leader == kNobody || leader == core().id()) return keep_pending(std::move(write));

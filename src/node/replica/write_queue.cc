@@ -43,7 +43,7 @@ Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::str
     kv::begin_entry(next);
     next.append(request);
   }
-  if (has_scripts || waiter.work.is_staged) gathered_.back().has_scripts = true;
+  if (has_scripts || waiter.work.is_staged || waiter.work.is_link) gathered_.back().has_scripts = true;
   gathered_.back().work_bytes += waiter.work.bytes;
   if (waiter.work.copies) gathered_.back().copies = true;
   gathered_.back().waiters.push_back(std::move(waiter));

@@ -14,14 +14,14 @@ constexpr Millis kWaitAfterHangup{1'000};
 constexpr Millis kCatalogCopiesWait{5'000};
 constexpr api::Position kWholeCatalog{.group = kControlGroup, .index = Index(1), .version = {}};
 
-struct Wait {
+struct CopiesWait {
   bool is_for_aof = false;
   uint32_t copies = 0;
   std::optional<Millis> time;  // nullopt: as long as the client stays
 };
 
 // Answers with an error unless the arguments are numbers, of which the last two are the replicas and a timeout.
-std::optional<Wait> parse_wait(Session& session, Arguments arguments) {
+std::optional<CopiesWait> parse_wait(Session& session, Arguments arguments) {
   const std::optional<int64_t> timeout = parse_integer(arguments.back());
   std::string_view error = !timeout       ? "ERR timeout is not an integer or out of range"
                            : *timeout < 0 ? "ERR timeout is negative"
@@ -33,9 +33,9 @@ std::optional<Wait> parse_wait(Session& session, Arguments arguments) {
     copies = count.value_or(0);
   }
   if (!error.empty() || !timeout) return session.reply_error(error), std::nullopt;
-  Wait wait{.is_for_aof = arguments.size() == 4,
-            .copies = static_cast<uint32_t>(std::clamp<int64_t>(copies, 0, UINT32_MAX)),
-            .time = {}};
+  CopiesWait wait{.is_for_aof = arguments.size() == 4,
+                  .copies = static_cast<uint32_t>(std::clamp<int64_t>(copies, 0, UINT32_MAX)),
+                  .time = {}};
   if (*timeout != 0) wait.time = std::min(Millis(*timeout), kWaitTimeMax);
   if (session.is_in_exec()) wait.time = Millis(0);  // as in Redis
   return wait;
@@ -48,7 +48,7 @@ uint64_t followers_in_quorum(const api::NodeStatus& status) {
   return group != status.groups.end() ? group->voters.size() / 2 : 0;
 }
 
-void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, const api::CopiesFound& found) {
+void answer_wait(const SessionPtr& session, uint64_t slot, const CopiesWait& wait, const api::CopiesFound& found) {
   // Behind a gateway, a node of version 1 takes the question for malformed.
   if (found.status.code() == ErrorCode::kUnsupported || found.status.code() == ErrorCode::kInvalidArgument) {
     return session->context().admin.status([session, slot, wait](const api::NodeStatus& status) {
@@ -69,7 +69,7 @@ void answer_wait(const SessionPtr& session, uint64_t slot, const Wait& wait, con
   });
 }
 
-void await(const SessionPtr& session, uint64_t slot, const Wait& wait) {
+void await(const SessionPtr& session, uint64_t slot, const CopiesWait& wait) {
   SessionContext& context = session->context();
   const std::span<const api::Position> written = session->history().written.all();
   api::CopiesWanted wanted{.positions = {written.begin(), written.end()},
@@ -114,7 +114,7 @@ void after_catalog_write(Session& session, const Status& status, absl::AnyInvoca
 }
 
 static void cmd_wait(Session& session, Arguments arguments) {
-  const std::optional<Wait> wait = parse_wait(session, arguments);
+  const std::optional<CopiesWait> wait = parse_wait(session, arguments);
   if (!wait) return;
   session.pause_requests();
   session.in_turn([&session, wait = *wait](uint64_t slot) { await(SessionPtr(&session), slot, wait); });

@@ -5,6 +5,7 @@
 #include "api/read_codec.h"
 #include "base/glob.h"
 #include "base/rng.h"
+#include "base/testing/expect_probe.h"
 #include "env/testing/fake_net.h"
 #include "server/resp/door.h"
 #include "server/resp/scripts/script_cache.h"
@@ -68,82 +69,6 @@ TEST_F(SessionTest, getrange_of_cluster_version_1_counts_both_ends_from_either_s
   }
 }
 
-TEST_F(SessionTest, reads_and_writes_in_turn_share_one_round) {
-  feed("SET a 1\r\nGET b\r\nSET c 2\r\nSTRLEN d\r\nSET e 3\r\nMGET f\r\n");
-  EXPECT_EQ(kv.writes.size(), 6u);
-  EXPECT_EQ(kv.reads.size(), 0u);
-  for (size_t i = 0; i < 6; i += 2) kv.answer_write(i), kv.answer_value(i + 1, "xy");
-  EXPECT_EQ(taken(), "+OK\r\n$2\r\nxy\r\n+OK\r\n:2\r\n+OK\r\n*1\r\n$2\r\nxy\r\n");
-  // Without a write under way, reads do not go through the log.
-  feed("GET b\r\n");
-  EXPECT_EQ(kv.reads.size(), 1u);
-}
-
-TEST_F(SessionTest, reads_at_the_start_of_mixed_pipelines_join_the_log) {
-  mix();
-  feed("GET a\r\nSET b 1\r\n");
-  EXPECT_EQ(kv.reads.size(), 1u);
-  ASSERT_EQ(kv.writes.size(), 3u) << "neither waits for the other";
-  kv.answer_value(1, "y");
-  kv.answer_write(2);
-  EXPECT_EQ(taken(), "$1\r\nx\r\n+OK\r\n$1\r\ny\r\n+OK\r\n");
-  // A read that comes alone has nothing to gain, and ends the habit.
-  feed("GET a\r\n");
-  EXPECT_EQ(kv.reads.size(), 2u);
-  feed("GET a\r\nGET b\r\n");
-  EXPECT_EQ(kv.reads.size(), 4u);
-}
-
-// A read outside the log may be served before one in the log that came earlier.
-TEST_F(SessionTest, reads_in_the_log_and_outside_it_never_run_together) {
-  for (const char* second : {"GET a", "TTL a", "MGET a b"}) {
-    mix();
-    const size_t reads = kv.reads.size();
-    const size_t writes = kv.writes.size();
-    feed("GET a\r\n" + std::string(second) + "\r\n");
-    ASSERT_GT(kv.writes.size(), writes) << second;
-    EXPECT_EQ(kv.reads.size(), reads) << second;
-    for (size_t i = writes; i < kv.writes.size(); ++i) kv.answer_value(i, "x");
-    resume();
-    if (kv.reads.size() > reads) {
-      std::exchange(kv.reads.back(), nullptr)({.status = Status(ErrorCode::kUnavailable, "no leader")});
-    }
-    feed("PING\r\n");
-    EXPECT_TRUE(taken().ends_with("+PONG\r\n")) << second;
-  }
-}
-
-// Such a write waits for the read in any case.
-TEST_F(SessionTest, a_read_of_the_key_that_is_written_next_stays_outside_the_log) {
-  for (size_t i = 0; i < 3; ++i) {
-    feed("GET a\r\nINCR a\r\n");
-    ASSERT_EQ(kv.reads.size(), i + 1);
-    loop.time = loop.time + Micros(1);
-    kv.answer_read(i, "1");
-    resume();
-    ASSERT_EQ(kv.writes.size(), i + 1);
-    kv.answer_write(i);
-  }
-}
-
-TEST_F(SessionTest, a_read_that_the_log_fails_is_read_outside_it) {
-  mix();
-  EXPECT_EQ(taken(), "$1\r\nx\r\n+OK\r\n");
-  const size_t reads = kv.reads.size();
-  feed("GET a\r\nSET b 1\r\n");
-  for (size_t i = kv.writes.size() - 2; i < kv.writes.size(); ++i) {
-    api::WriteReply reply;
-    reply.status = Status(ErrorCode::kOutcomeUnknown, "no quorum in time");
-    std::exchange(kv.writes[i], nullptr)(std::move(reply));
-  }
-  ASSERT_EQ(kv.reads.size(), reads + 1);
-  kv.answer_read(reads, "x");
-  EXPECT_TRUE(taken().starts_with("$1\r\nx\r\n-"));
-  feed("GET a\r\nSET b 1\r\n");
-  EXPECT_EQ(kv.reads.size(), reads + 2) << "the log is avoided now";
-  kv.answer_read(reads + 1, "x");
-}
-
 TEST_F(SessionTest, a_read_of_too_many_keys_is_refused) {
   std::string request = "*1048578\r\n$4\r\nMGET\r\n";
   for (int i = 0; i < 1'048'577; ++i) request += "$1\r\nk\r\n";
@@ -152,21 +77,9 @@ TEST_F(SessionTest, a_read_of_too_many_keys_is_refused) {
   EXPECT_EQ(taken(), "-ERR 1048577 keys in one read are over the limit of 1048576\r\n");
 }
 
-TEST_F(SessionTest, a_write_waits_for_the_reads_of_its_key) {
-  feed("SET a 1\r\nGET a\r\nGET b\r\nSET c 1\r\nSET a 2\r\n");
-  EXPECT_EQ(kv.writes.size(), 4u);
-  kv.answer_write(0);
-  kv.answer_value(2, "y");
-  resume();
-  EXPECT_EQ(kv.writes.size(), 4u) << "GET a might see SET a 2";
-  kv.answer_value(1, "1");
-  resume();
-  EXPECT_EQ(kv.writes.size(), 5u);
-}
-
-TEST_F(SessionTest, a_read_outside_the_log_waits_for_writes_and_writes_wait_for_it) {
+TEST_F(SessionTest, without_rounds_a_read_waits_for_writes_and_writes_wait_for_it) {
   for (const char* read :
-       {"TTL b", "MGET a b", "DBSIZE", "RANDOMKEY", "KEYS *", "SCAN 0", "CLUSTER COUNTKEYSINSLOT 1"}) {
+       {"GET a", "TTL b", "MGET a b", "DBSIZE", "RANDOMKEY", "KEYS *", "SCAN 0", "CLUSTER COUNTKEYSINSLOT 1"}) {
     const size_t writes = kv.writes.size();
     const size_t reads = kv.reads.size();
     feed("SET a 1\r\n" + std::string(read) + "\r\nFLUSHALL\r\n");
@@ -194,58 +107,6 @@ TEST_F(SessionTest, a_read_waits_for_writes_of_many_keys) {
     ASSERT_EQ(kv.reads.size(), reads + 1) << write;
     kv.answer_read(reads, "x");
   }
-}
-
-TEST_F(SessionTest, a_read_that_is_answered_before_the_write_of_its_key_runs_again_after_it) {
-  feed("SET a 2\r\nGET a\r\n");
-  kv.answer_value(1, "1", 10);
-  EXPECT_EQ(kv.reads.size(), 0u);
-  kv.answer_write(0, true, 11);
-  ASSERT_EQ(kv.reads.size(), 1u);
-  kv.answer_read(0, "2");
-  EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
-}
-
-TEST_F(SessionTest, a_read_with_an_older_version_than_the_write_of_its_key_runs_again) {
-  feed("SET a 2\r\nGET a\r\n");
-  kv.answer_write(0, true, 21);
-  kv.answer_value(1, "1", 20);
-  ASSERT_EQ(kv.reads.size(), 1u);
-  kv.answer_read(0, "2");
-  EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
-}
-
-TEST_F(SessionTest, a_repeated_read_sees_the_write_of_its_session) {
-  feed("CLIENT CONSISTENCY session\r\nSET a 2\r\nGET a\r\n");
-  kv.answer_write(0);
-  std::exchange(kv.writes.at(1), nullptr)({.status = Status(ErrorCode::kNoSpace, "full")});
-  ASSERT_EQ(kv.reads.size(), 1u);
-  EXPECT_EQ(kv.last_consistency, api::Consistency::kLinearizable);
-  kv.answer_read(0, "2");
-}
-
-TEST_F(SessionTest, a_read_that_the_log_fails_waits_for_the_write_of_its_key) {
-  for (const ErrorCode code : {ErrorCode::kOutcomeUnknown, ErrorCode::kOverloaded, ErrorCode::kNoSpace}) {
-    const size_t writes = kv.writes.size();
-    const size_t reads = kv.reads.size();
-    feed("SET a 2\r\nGET a\r\n");
-    std::exchange(kv.writes.at(writes + 1), nullptr)({.status = Status(code, "failed")});
-    EXPECT_EQ(kv.reads.size(), reads);
-    kv.answer_write(writes);
-    ASSERT_EQ(kv.reads.size(), reads + 1);
-    kv.answer_read(reads, "2");
-    EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n");
-  }
-}
-
-// The keys of two keyspaces have nothing to do with each other, whatever their names.
-TEST_F(SessionTest, writes_of_another_keyspace_do_not_matter) {
-  feed("SET a 1\r\n");
-  session->set_keyspace("other", {.id = KeyspaceId(9)});
-  feed("GET a\r\n");
-  kv.answer_write(0, true, 20);
-  kv.answer_value(1, "x", 10);
-  EXPECT_EQ(taken(), "+OK\r\n$1\r\nx\r\n");
 }
 
 // The client has sent many small requests for large values, and has not read the first replies yet.
@@ -351,31 +212,6 @@ TEST_F(SessionTest, replies_that_wait_for_an_earlier_one_are_limited) {
   EXPECT_GT(kv.reads.size(), 60u) << "at most 17 MB were kept";
 }
 
-// Reads go on while the disk of the log is full.
-TEST_F(SessionTest, a_read_that_the_full_log_refuses_runs_outside_the_log) {
-  const Status full(ErrorCode::kNoSpace, "disk full");
-  feed("SET a 2\r\nGET a\r\nGET b\r\n");
-  std::exchange(kv.writes.at(2), nullptr)({.status = full});
-  ASSERT_EQ(kv.reads.size(), 1u);
-  kv.answer_read(0, "b");
-  // The write of the same key may still take effect.
-  std::exchange(kv.writes.at(1), nullptr)({.status = full});
-  EXPECT_EQ(kv.reads.size(), 1u);
-  kv.answer_write(0);
-  kv.answer_read(1, "2");
-  EXPECT_EQ(taken(), "+OK\r\n$1\r\n2\r\n$1\r\nb\r\n");
-  feed("SET a 2\r\nGET a\r\nSET a 3\r\n");
-  std::exchange(kv.writes.at(3), nullptr)({.status = full});
-  std::exchange(kv.writes.at(4), nullptr)({.status = full});
-  resume();
-  EXPECT_EQ(kv.writes.size(), 5u) << "GET a might see SET a 3";
-  kv.answer_read(kv.reads.size() - 1, "1");
-  resume();
-  EXPECT_EQ(kv.writes.size(), 6u);
-  EXPECT_EQ(taken(), "-OOM disk full\r\n$1\r\n1\r\n");
-  kv.answer_write(5);
-}
-
 // D19: an error is answered exactly once, in the place of its request.
 TEST_F(SessionTest, D19_one_reply_per_request) {
   feed("SET a 1\r\nNOPE x\r\nGET\r\nSET a 1 EX 0\r\nECHO hi\r\n");
@@ -422,7 +258,8 @@ TEST_F(SessionTest, a_client_that_ends_its_input_gets_its_replies) {
   EXPECT_FALSE(stream.closing);
   kv.answer_write(0);
   EXPECT_FALSE(stream.closing);
-  kv.answer_value(1, "x");
+  loop.run();
+  kv.answer_read(0, "x");
   EXPECT_TRUE(stream.closing);
   EXPECT_EQ(taken(), "+OK\r\n$1\r\nx\r\n");
 }
@@ -520,6 +357,22 @@ TEST_F(SessionTest, a_client_that_is_gone_harms_nobody) {
   handler->on_closed(dummy, Status());
   kv.answer_write(1);
   kv.answer_write(0);
+  EXPECT_EQ(taken(), "");
+}
+
+TEST_F(SessionTest, the_requests_of_a_client_that_is_gone_run_to_their_end) {
+  const flux::testing::ExpectProbe reached("a client leaves before its last requests have run");
+  feed("INCR a\r\nDBSIZE\r\nPUBLISH c 1\r\nINCR b\r\n");
+  std::exchange(stream.handler, nullptr)->on_closed(dummy, Status(ErrorCode::kUnavailable, "reset"));
+  kv.answer_write(0);
+  loop.run();
+  kv.answer_read(0, "");
+  loop.run();
+  ASSERT_EQ(kv.writes.size(), 2U);
+  EXPECT_FALSE(session->closed());
+  std::exchange(kv.writes.back(), nullptr)({.status = Status(ErrorCode::kUnavailable, "no leader")});
+  loop.run();
+  EXPECT_TRUE(session->closed());
   EXPECT_EQ(taken(), "");
 }
 

@@ -12,6 +12,7 @@
 #include "base/portion.h"
 #include "base/probe.h"
 #include "base/text.h"
+#include "server/resp/pipeline/sink_stream.h"
 
 namespace flux::server::resp {
 namespace {
@@ -28,6 +29,7 @@ constexpr size_t kUnknownWorkBytes = 32_KiB;
 constexpr Micros kTurnMax = Millis(2);
 constexpr Micros kLongLoopTurn = Millis(10);
 constexpr Micros kTurnMin{100};
+constexpr size_t kTurnsAtOnce = 64;  // of ReplyQueue
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
 // read from; it is closed unless the client begins to read in time.
 constexpr size_t kBacklogBytesMax = 256_MiB;
@@ -47,6 +49,13 @@ constexpr ParserLimits kLimits{.arguments_max = api::kElementsPerCommandMax * 2 
 constexpr ParserLimits kStrangerLimits{
     .arguments_max = 10, .bulk_bytes_max = 16_KiB, .inline_bytes_max = 16_KiB, .excess = "unauthenticated"};
 constexpr Micros kLoginTimeout = Millis(10'000);
+
+// Whether the command may change the user, the keyspace, the subscriptions or another setting.
+bool may_change_connection(const Command& command, const Touch& touch) {
+  if (!command.needs_connection() || touch.is_message || command.runs_script() || command.sets_caching) return false;
+  if (command.in_multi == InMulti::kCommits) return touch.reads_afterwards;
+  return command.in_multi != InMulti::kAtOnce && command.name != "unwatch";
+}
 
 void show_to_monitors(Session& session, Arguments arguments) {
   static const uint32_t kAdmin = acl::find_category("admin");
@@ -101,16 +110,18 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
   principal_.set_certified_name(replies_.stream().peer_name());
   if (backlog_.empty()) {
     const size_t consumed = take_requests(data, SIZE_MAX);
-    if (!held_back_ || closing_ || replies_.is_closed() || !(replies_.is_full() || watches_for_hangup_))
-      return consumed;
+    if (!is_held_back() || closing_ || replies_.is_closed()) return consumed;
     data.remove_prefix(consumed);
+    // The stream drops its input if the client leaves.
+    const bool is_kept = held_back_ != Wait::kManyRequests && data.size() <= kPartBytesMax;
+    if (!is_kept && !replies_.is_full() && !watches_for_hangup_) return consumed;
     backlog_.append(data);
     input_bytes_ = 0;
     read_ahead();
     return consumed + data.size();
   }
   backlog_.append(data);
-  held_back_ ? read_ahead() : take_backlog();
+  is_held_back() ? read_ahead() : take_backlog();
   return data.size();
 }
 
@@ -126,7 +137,7 @@ void Session::read_ahead() {
   stall_timer_ = context_.loop.call_after(
       kStallTimeout, [this, replied = replies_.first(), unsent = replies_.stream().unsent_bytes()] {
         stall_timer_ = {};
-        if (!held_back_) return;
+        if (!is_held_back()) return;
         if (replies_.first() != replied || replies_.stream().unsent_bytes() < unsent) return read_ahead();
         log::warn("{} has sent {} bytes of requests and reads no replies -> closed", info_.address, backlog_.size());
         close_soon();
@@ -139,7 +150,7 @@ void Session::take_backlog() {
   input_bytes_ = 0;
   if (replies_.is_closed()) return;
   count_waiting();
-  if (held_back_) return read_ahead();
+  if (is_held_back()) return read_ahead();
   if (consumed >= kBacklogTurnBytes) return take_backlog_soon();
   has_input_ended_ ? finish_and_close() : replies_.stream().resume_reading();
 }
@@ -147,7 +158,7 @@ void Session::take_backlog() {
 void Session::take_backlog_soon() {
   replies_.stream().pause_reading();
   context_.loop.post([self = SessionPtr(this)] {
-    if (!self->replies_.is_closed() && !self->held_back_) self->take_backlog();
+    if (!self->replies_.is_closed() && !self->is_held_back()) self->take_backlog();
   });
 }
 
@@ -158,7 +169,9 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   const bool is_watched = context_.traffic && context_.traffic->is_watched();
   while (!closing_ && !replies_.is_closed() && consumed < bytes_max) {
     if (pauses_ != 0 || replies_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || replies_.is_full()) {
-      hold_back({});
+      hold_back(pauses_ != 0         ? Wait::kOperatorCommand
+                : replies_.is_full() ? Wait::kUnreadReplies
+                                     : Wait::kManyRequests);
       break;
     }
     set_parser_limits();
@@ -181,7 +194,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     }
     if (parser_.arguments().empty()) {
       if (parsed == Parsed::kTooLarge) {
-        current_.command = nullptr, current_.touch = {}, current_.in_log = false, current_.bytes = size;
+        current_.command = nullptr, current_.touch = {}, current_.bytes = size;
         dispatch({});
       }
       consumed += size;
@@ -192,7 +205,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       const Pace pace = pace_request(*this, parser_.arguments());
       if (pace != Pace::kAskAgain) current_.paced = replies_.next();
       if (pace != Pace::kNow) {
-        hold_back({});
+        hold_back(Wait::kRate);
         break;
       }
     }
@@ -201,16 +214,19 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       continue;
     }
     const bool runs = current_.command != nullptr && (!is_queuing() || current_.command->in_multi == InMulti::kCommits);
-    current_.touch = runs ? touch_of(*current_.command, parser_.arguments(), settings_.keyspace.id) : Touch();
-    if (transaction_ != nullptr && runs && is_queuing())
-      current_.touch.reads_afterwards = transaction_->has_read_of_connection();
+    current_.touch = runs ? touch_of(*current_.command, parser_.arguments()) : Touch();
+    if (runs && is_queuing()) transaction_->add_to(current_.touch, context_.proxy != nullptr);
     if (context_.controls.pause.may_be_on() && must_wait_for_pause(current_.command)) {
-      hold_back({});
+      hold_back(Wait::kClientPause);
       break;
     }
     current_.bytes = size;
     current_.has_followers = consumed + size < data.size();
-    if (!choose_way(parser_.arguments())) break;
+    current_.form = choose_form(parser_.arguments());
+    if (const Wait wait = make_way(); wait != Wait::kNone) {
+      hold_back(wait);
+      break;
+    }
     consumed += size;
     // The store bounds the work of the other commands.
     const bool is_timed = consumed < data.size() && current_.command != nullptr && current_.command->needs_connection();
@@ -218,45 +234,44 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     dispatch(parser_.arguments());
     if (is_timed) yield_if_long(began);
     current_.arguments = {};
-    current_.may_join_run = current_.is_queued = false;
+    current_.form = Form::kAlone;
   }
+  current_.form = Form::kAlone;
   current_.has_followers = false;
   preparation_.forget_script();
   if (!mixed_.empty()) mixed_.send();
   if (reads_.has_unsent_runs()) reads_.send_runs();
   if (std::exchange(has_write_runs_, false)) context_.kv.send_runs();
   if (closing_ || replies_.is_closed()) consumed = data.size();
-  if (consumed == data.size()) order_.end_of_input();
   input_bytes_ = data.size() - consumed;
   count_waiting();
   return consumed;
 }
 
-bool Session::choose_way(Arguments arguments) {
+Session::Form Session::choose_form(Arguments arguments) const {
   const Touch& touch = current_.touch;
-  const bool more_follow = current_.has_followers;
-  current_.in_log = false;
-  current_.is_queued =
-      mixed_.wants(touch, more_follow) && mixed_.takes(current_.command, arguments, touch, current_.bytes);
-  if (current_.is_queued) return true;
-  // The queued requests will be sent with the settings that the connection has then.
-  const bool needs_connection = current_.command != nullptr && current_.command->needs_connection();
-  const bool may_change_settings = needs_connection && !current_.command->sets_caching;
-  if (!mixed_.empty() && (touch.effect != Effect::kNone || may_change_settings) && !mixed_.make_way())
-    return hold_back(touch), false;
-  const bool is_ordered = settings_.cross_group == api::CrossGroup::kOrdered;
-  const RequestOrder::Way way =
-      is_ordered ? order_.way_over_groups(touch, more_follow) : order_.way_of(touch, more_follow);
-  if (way == RequestOrder::Way::kWait) {
-    order_.held_back(touch);
-    return hold_back(touch), false;
+  if (touch.effect == Effect::kNone) return Form::kAlone;
+  if (mixed_.wants(current_.command, touch, current_.has_followers) &&
+      mixed_.takes(current_.command, arguments, touch, current_.bytes))
+    return Form::kInRound;
+  const bool is_in_pipeline = current_.has_followers || reads_.has_unsent_runs() || has_write_runs_;
+  const bool fits_run = current_.bytes <= kRunRequestBytesMax && !current_.command->needs_connection();
+  return is_in_pipeline && fits_run && settings_.cross_group != api::CrossGroup::kOrdered ? Form::kInRun : Form::kAlone;
+}
+
+Wait Session::make_way() {
+  if (current_.form == Form::kInRound) return Wait::kNone;
+  if (!mixed_.empty() || order_.has_messages()) {
+    // The requests that wait will be sent with the settings that the connection has then.
+    const bool may_change = current_.command != nullptr && may_change_connection(*current_.command, current_.touch) &&
+                            !(is_queuing() && is_queued(*current_.command));
+    if (!mixed_.empty() && (current_.touch.effect != Effect::kNone || may_change) && !mixed_.make_way())
+      return Wait::kRound;
+    if (may_change && order_.has_messages()) return Wait::kEarlierMessages;
   }
-  current_.in_log = way == RequestOrder::Way::kInLog;
-  const bool is_in_pipeline = more_follow || reads_.has_unsent_runs() || has_write_runs_;
-  current_.may_join_run = is_in_pipeline && !is_ordered && touch.effect != Effect::kNone && !current_.in_log &&
-                          current_.bytes <= kRunRequestBytesMax && !needs_connection;
-  if (!current_.may_join_run && reads_.has_unsent_runs()) reads_.send_runs();
-  return true;
+  const Wait wait = mixed_.wait_of(current_.command, current_.touch);
+  if (wait == Wait::kNone && current_.form == Form::kAlone && reads_.has_unsent_runs()) reads_.send_runs();
+  return wait;
 }
 
 void Session::yield_if_long(MonoTime began) {
@@ -265,7 +280,7 @@ void Session::yield_if_long(MonoTime began) {
   pause_requests();
   context_.loop.post([self = SessionPtr(this)] {
     self->resume_requests();
-    if (self->held_back_ && !self->replies_.is_closed()) self->go_on();
+    if (self->is_held_back() && !self->replies_.is_closed()) self->go_on();
   });
 }
 
@@ -304,10 +319,8 @@ void Session::set_parser_limits() {
 uint64_t Session::open_slot() {
   const MonoTime now = context_.loop.now();
   replies_.add({.touch = current_.touch,
-                .in_log = current_.in_log,
-                .is_queued = current_.is_queued,
-                .follows_in_run =
-                    (current_.is_queued || current_.may_join_run) && !replies_.empty() && replies_.back().began == now,
+                .is_queued = current_.form == Form::kInRound,
+                .follows_in_run = current_.form != Form::kAlone && !replies_.empty() && replies_.back().began == now,
                 .is_muted = settings_.muted_requests != 0,
                 .protocol = settings_.protocol,
                 .command = current_.command,
@@ -316,39 +329,49 @@ uint64_t Session::open_slot() {
     const auto first = static_cast<size_t>(current_.command->first_key);
     if (first < current_.arguments.size()) replies_.back().key.set(current_.arguments[first]);
   }
-  if (!current_.is_queued) order_.begin(current_.touch, current_.in_log);
-  if (current_.touch.effect == Effect::kWrite) write_bytes_ += replies_.back().write_bytes = current_.bytes;
+  if (current_.form != Form::kInRound) order_.begin(current_.touch, current_.command);
+  if (current_.touch.effect == Effect::kWrite || current_.touch.is_message)
+    write_bytes_ += replies_.back().write_bytes = current_.bytes;
   return replies_.next() - 1;
 }
 
+api::WriteRequest Session::with_settings(api::WriteRequest request) const {
+  request.lane = info_.lane();
+  request.durability = settings_.durability;
+  request.cross_group = settings_.cross_group;
+  return request;
+}
+
 void Session::write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) {
-  if (!current_.is_queued && current_.may_join_run && current_.has_followers && commands.size() == 1)
-    current_.is_queued = mixed_.wants(commands.front()) &&
-                         mixed_.takes(current_.command, current_.arguments, current_.touch, current_.bytes);
-  if (!current_.is_queued && !commands.empty() && api::writes_more(commands.front()))
+  if (current_.form == Form::kInRun && current_.has_followers && commands.size() == 1 &&
+      mixed_.wants(commands.front()) &&
+      mixed_.takes(current_.command, current_.arguments, current_.touch, current_.bytes))
+    current_.form = Form::kInRound;
+  if (current_.form != Form::kInRound && !commands.empty() && api::writes_more(commands.front()))
     current_.bytes += kUnknownWorkBytes;
   const uint64_t number = open_slot();
   ReplySlot& slot = replies_.back();
   slot.write_format = format;
   slot.extra = extra;
-  if (slot.is_queued) return mixed_.add_write(number, commands, all_or_nothing);
-  const bool may_join_run = current_.may_join_run && &kv() == &context_.kv;
+  if (slot.is_queued && commands.size() == 1 && !all_or_nothing && api::fits_mixed_run(commands.front()) &&
+      !api::is_lone_read(commands))
+    return mixed_.add_write(number, commands.front());
+  const bool may_join_run = current_.form == Form::kInRun && &kv() == &context_.kv;
   has_write_runs_ = has_write_runs_ || may_join_run;
-  kv().write({.commands = commands,
-              .keyspace = settings_.keyspace,
-              .all_or_nothing = all_or_nothing,
-              .lane = info_.lane(),
-              .durability = settings_.durability,
-              .may_join_run = may_join_run,
-              .cross_group = settings_.cross_group},
-             [self = SessionPtr(this), number](const api::WriteReply& answer) {
-               if (answer.status.ok()) self->history_.note_written(answer);
-               if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
-               const Touch& touch = self->replies_.at(number).touch;
-               if (answer.status.ok() && touch.key != 0) self->order_.written(touch, answer.position.version);
-               self->replies_.write_answer(number, answer);
-               self->finish(number);
-             });
+  const api::WriteRequest request{.commands = commands,
+                                  .keyspace = settings_.keyspace,
+                                  .all_or_nothing = all_or_nothing,
+                                  .lane = info_.lane(),
+                                  .durability = settings_.durability,
+                                  .may_join_run = may_join_run,
+                                  .cross_group = settings_.cross_group};
+  auto done = [self = SessionPtr(this), number](const api::WriteReply& answer) {
+    if (answer.status.ok()) self->history_.note_written(answer);
+    if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
+    self->replies_.write_answer(number, answer);
+    self->finish(number);
+  };
+  slot.is_queued ? mixed_.add_whole(number, request, false, std::move(done)) : kv().write(request, std::move(done));
 }
 
 void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra) {
@@ -356,7 +379,7 @@ void Session::read(api::ReadRequest request, ReadFormatter format, int64_t extra
   ReplySlot& slot = replies_.back();
   slot.read_format = format;
   slot.extra = extra;
-  slot.is_queued ? mixed_.add_read(number, request) : reads_.begin(number, request, current_.may_join_run);
+  slot.is_queued ? mixed_.add_read(number, request) : reads_.begin(number, request, current_.form == Form::kInRun);
 }
 
 void Session::set_read_level(const ReadLevel& level) {
@@ -370,8 +393,14 @@ void Session::set_read_level(const ReadLevel& level) {
   history_.seen.note(level.after);
 }
 
-void Session::in_turn(absl::AnyInvocable<void(uint64_t slot)> task) {
-  replies_.await_turn(open_slot(), std::move(task));
+// Not from inside finish(): a task may finish its slot, and the next task the next one.
+void Session::take_turns_soon() {
+  if (std::exchange(is_turn_posted_, true)) return;
+  context_.loop.post([self = SessionPtr(this)] {
+    for (size_t taken = 0; taken < kTurnsAtOnce && self->replies_.is_turn_due(); ++taken) self->replies_.take_turn();
+    self->is_turn_posted_ = false;
+    if (self->replies_.is_turn_due()) self->take_turns_soon();
+  });
 }
 
 void Session::watch_for_hangup(bool on) {
@@ -386,7 +415,7 @@ void Session::count_waiting() {
 
 void Session::finish(uint64_t number) {
   if (const ReplySlot& slot = replies_.at(number); !slot.done) [[likely]] {
-    if (!slot.is_queued) order_.end(slot.touch, slot.in_log);
+    if (!slot.is_queued) order_.end(slot.touch);
     write_bytes_ -= slot.write_bytes;
     replies_.finish(number);
   } else {
@@ -400,24 +429,23 @@ void Session::finish(uint64_t number) {
   replies_.flush();
   if (closing_ && replies_.empty()) return replies_.stream().close_after_flush();
   if (reads_.has_postponed()) reads_.repeat_postponed();
-  // Not from here: the task may finish its slot, and the next task the next one.
-  if (replies_.is_turn_due()) context_.loop.post([self = SessionPtr(this)] { self->replies_.take_turn(); });
-  if (!held_back_) return;
+  if (replies_.is_turn_due()) take_turns_soon();
+  if (!is_held_back()) return;
   if (replies_.is_full() || (replies_.size() <= kPendingResume && write_bytes_ <= kWriteBytesMax / 2)) go_on();
 }
 
-void Session::hold_back(Touch next) {
-  held_back_ = true;
-  held_since_ = context_.loop.now();
-  next_ = next;
+void Session::hold_back(Wait why) {
+  held_back_ = why;
   replies_.stream().pause_reading();
 }
 
+// The request that waits for earlier ones is still the current one.
 void Session::go_on() {
   if (replies_.is_full()) return read_ahead();
-  if (pauses_ != 0 || mixed_.holds_back() || order_.way_of(next_, false) == RequestOrder::Way::kWait) return;
-  held_back_ = false;
-  order_.goes_on(context_.loop.now() == held_since_);
+  if (pauses_ != 0 || mixed_.holds_back() || (held_back_ == Wait::kEarlierMessages && order_.has_messages())) return;
+  const bool follows = held_back_ == Wait::kEarlierWrites || held_back_ == Wait::kEarlierReads;
+  if (follows && mixed_.wait_of(current_.command, current_.touch) != Wait::kNone) return;
+  held_back_ = Wait::kNone;
   backlog_.empty() ? replies_.stream().resume_reading() : take_backlog_soon();
 }
 
@@ -428,14 +456,14 @@ void Session::on_drained(env::Stream&) {
   if (subscriptions_ != nullptr) subscriptions_->on_drained();
   reads_.repeat_postponed();
   mixed_.send_soon();
-  if (held_back_) go_on();
+  if (is_held_back()) go_on();
 }
 
 // The client may still wait for replies. Input that is left in the stream is only a part of a request.
 bool Session::on_input_end(env::Stream&) {
   has_input_ended_ = true;
   blocking_.hang_up();
-  if (backlog_.empty() || !held_back_) finish_and_close();
+  if (backlog_.empty() || !is_held_back()) finish_and_close();
   return true;
 }
 
@@ -453,30 +481,38 @@ Transaction& Session::transaction() {
   return *transaction_;
 }
 
-void Session::send_program(api::WriteRequest request, size_t bytes, ProgramDone done) {
-  current_.bytes = bytes;
-  request.lane = info_.lane();
-  request.durability = settings_.durability;
-  request.cross_group = settings_.cross_group;
+void Session::send_program(api::WriteRequest request, const ProgramTraits& traits, ProgramDone done) {
+  current_.bytes = traits.bytes;
   if (tracking_ != nullptr) tracking_->own_writes().on_program(replies_.next(), request.commands);
-  kv().write(
-      request, [self = SessionPtr(this), number = open_slot(), done = std::move(done)](api::WriteReply answer) mutable {
-        self->replies_.note_end(self->replies_.at(number), answer.status.code(), answer.stages);
-        if (answer.status.ok()) self->history_.note_written(answer);
-        if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
-        if (self->unread_bytes() > (self->replies_.is_budget_exceeded() ? kUnsentBytesMax : kUnreadResultsBytesMax)) {
-          log::warn("{} does not read the replies of its scripts or transactions -> closed", self->info_.address);
-          self->on_closed(self->replies_.stream(), {});
-        }
-        done(number, std::move(answer));
-      });
+  const uint64_t number = open_slot();
+  auto answered = [self = SessionPtr(this), number, publishes = traits.publishes,
+                   done = std::move(done)](api::WriteReply answer) mutable {
+    ReplyQueue& replies = self->replies_;
+    replies.note_end(replies.at(number), answer.status.code(), answer.stages);
+    if (answer.status.ok()) self->history_.note_written(answer);
+    if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
+    if (self->unread_bytes() > (replies.is_budget_exceeded() ? kUnsentBytesMax : kUnreadResultsBytesMax)) {
+      log::warn("{} does not read the replies of its scripts or transactions -> closed", self->info_.address);
+      self->end();
+    }
+    if (!publishes) return done(number, std::move(answer));
+    // Its messages follow the earlier requests, as those of PUBLISH do.
+    replies.await_turn(
+        number,
+        [self, done = std::move(done), answer = std::move(answer)](uint64_t slot) mutable {
+          done(slot, std::move(answer));
+        },
+        ReplyQueue::AtClose::kRuns);
+  };
+  if (current_.form != Form::kInRound) return kv().write(with_settings(request), std::move(answered));
+  mixed_.add_whole(number, request, traits.may_use_other_keys, std::move(answered));
 }
 
 void Session::run_queued(const Command& queued, Arguments arguments) {
   // A committed transaction publishes its messages and changes its libraries even if its client is gone.
   if (replies_.is_closed() && !queued.publishes() && !queued.changes_libraries) return;
   current_.command = &queued;
-  current_.touch = touch_of(queued, arguments, settings_.keyspace.id);
+  current_.touch = touch_of(queued, arguments);
   current_.bytes = 0;
   current_.is_in_exec = true;
   if (queued.is_audited()) audit_request(*this, arguments);
@@ -487,13 +523,33 @@ void Session::run_queued(const Command& queued, Arguments arguments) {
 void Session::close_soon() {
   closing_ = true;
   context_.loop.post([self = SessionPtr(this)] {
-    if (self->replies_.has_stream()) self->on_closed(self->replies_.stream(), {});
+    if (self->replies_.has_stream()) self->end();
   });
 }
 
+// The requests that have arrived run all the same, as in Redis.
 void Session::on_closed(env::Stream&, const Status&) {
+  if (!replies_.has_turns() && (closing_ || backlog_.empty())) return end();
+  FLUX_PROBE("a client leaves before its last requests have run");
+  const SessionPtr self(this);
+  const auto drain_soon = [this] {
+    if (!replies_.is_writing_in_pieces()) return;
+    context_.loop.post([held = SessionPtr(this)] {
+      if (!held->closed()) held->on_drained(held->replies_.stream());
+    });
+  };
+  replies_.replace_stream(std::make_unique<SinkStream>(drain_soon, [this] { close_soon(); }));
+  unsubscribe_all();
+  has_input_ended_ = true;
+  blocking_.hang_up();
+  if (backlog_.empty() || closing_) finish_and_close();
+  on_drained(replies_.stream());
+}
+
+void Session::end() {
   const SessionPtr self(this);
   replies_.close();
+  while (replies_.has_turns()) replies_.take_turn();
   unsubscribe_all();
   detach();
   libraries_.finish(*this);

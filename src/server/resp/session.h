@@ -1,8 +1,8 @@
 // One RESP connection.
 //
 // Replies leave in the order of requests, and effects take place in that order, too. Reads overlap with reads, and
-// writes with writes. Reads and writes of one key each travel together, through the log. Any other read waits for the
-// earlier writes of the connection, and any other write for the earlier reads (docs/design/0002-read-write-order.md).
+// writes with writes. Where the two meet, they travel together through the log, in rounds. A message waits in the slot
+// of its reply (docs/design/0002-read-write-order.md).
 //
 // Owned by one loop. Requests under way keep it alive.
 #pragma once
@@ -89,9 +89,10 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
     replies_.write(slot, std::forward<Write>(write));
     finish(slot);
   }
-  // Opens a slot, and calls `task` with it once all earlier requests are answered; never, if the connection closes
-  // before.
-  void in_turn(absl::AnyInvocable<void(uint64_t slot)> task);
+  // Opens a slot, and calls `task` with it once all earlier requests are answered.
+  void in_turn(ReplyQueue::Turn task, ReplyQueue::AtClose at_close = ReplyQueue::AtClose::kIsDropped) {
+    replies_.await_turn(open_slot(), std::move(task), at_close);
+  }
   // While requests are paused, nothing is read, and a client that leaves is not noticed. With this, input is read on.
   void watch_for_hangup(bool on);
   bool has_input_ended() const { return has_input_ended_; }
@@ -107,10 +108,9 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   Transaction& transaction();
   bool is_queuing() const { return transaction_ != nullptr && transaction_->is_queuing; }
   std::unique_ptr<Transaction> end_transaction() { return std::move(transaction_); }
-  // Sends a write of about `bytes` for the current request. `done` must complete the slot; the session lives until
-  // then.
+  // Sends a write for the current request. `done` must complete the slot; the session lives until then.
   using ProgramDone = absl::AnyInvocable<void(uint64_t slot, api::WriteReply)>;
-  void send_program(api::WriteRequest request, size_t bytes, ProgramDone done);
+  void send_program(api::WriteRequest request, const ProgramTraits& traits, ProgramDone done);
   // Makes a command that needs the connection the current request, and runs it. REQUIRES: requests are paused.
   void run_queued(const Command& command, Arguments arguments);
   bool is_in_exec() const { return current_.is_in_exec; }
@@ -157,8 +157,17 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
  private:
   // Begins the requests that may begin, until they have `bytes_max`, and returns their size.
   size_t take_requests(std::string_view data, size_t bytes_max);
-  // Decides how the current request runs. Returns false if it is held back.
-  bool choose_way(Arguments arguments);
+  // The ways of a request to the store.
+  enum class Form : uint8_t {
+    kAlone,
+    kInRun,    // with the small reads, or the small writes, next to it
+    kInRound,  // see MixedPipeline
+  };
+  // These two are about the current request. It may begin if it need not wait.
+  Form choose_form(Arguments arguments) const;
+  Wait make_way();
+  api::WriteRequest with_settings(api::WriteRequest request) const;
+  void take_turns_soon();
   void take_backlog();
   void take_backlog_soon();
   // Decides whether more input is read while requests are held back.
@@ -172,8 +181,11 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   // A client that has to log in first may send only small requests.
   void set_parser_limits();
   void count_waiting();
-  // Stops reading input until go_on(). `next` is what the request that must wait does.
-  void hold_back(Touch next);
+  // Stops reading input until go_on().
+  void hold_back(Wait why);
+  bool is_held_back() const { return held_back_ != Wait::kNone; }
+  // Drops the replies that are still to come, and leaves the door.
+  void end();
 
   // ReadOwner
   // Is called again for each further piece of a large reply.
@@ -183,7 +195,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   bool needs_newest() const override { return transaction_ != nullptr || tracking_ != nullptr; }
   bool must_wait_for_pause(const Command* command) override;
   void on_postponed() override {
-    if (held_back_ && !replies_.is_closed() && replies_.is_full()) read_ahead();
+    if (is_held_back() && !replies_.is_closed() && replies_.is_full()) read_ahead();
   }
 
   SessionContext& context_;
@@ -202,9 +214,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
     const Command* command = nullptr;
     Arguments arguments;
     Touch touch;
-    bool in_log = false;         // it is a read that runs in the log
-    bool may_join_run = false;   // it is a small read or write of a pipeline, and no read in the log
-    bool is_queued = false;      // it joins the MixedPipeline
+    Form form = Form::kAlone;
     bool has_followers = false;  // the client has sent other requests after it
     size_t bytes = 0;
     bool is_in_exec = false;
@@ -223,9 +233,8 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   size_t input_bytes_ = 0;  // that were not consumed yet
   Backlog backlog_;
   uint32_t pauses_ = 0;
-  bool held_back_ = false;  // input waits for answers, or for the client to read
-  MonoTime held_since_;
-  Touch next_;  // if held back: what the request that waits does
+  Wait held_back_ = Wait::kNone;  // why the input waits
+  bool is_turn_posted_ = false;
   env::TimerId pause_timer_;
   env::TimerId stall_timer_;  // runs while the backlog is full
   bool watches_for_hangup_ = false;

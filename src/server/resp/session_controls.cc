@@ -48,7 +48,7 @@ bool Session::must_wait_for_pause(const Command* command) {
 
 void Session::on_pause_ended() {
   mixed_.send_soon();
-  if (held_back_) go_on();
+  if (is_held_back()) go_on();
 }
 
 void Session::reply_ok_after(Micros time) {

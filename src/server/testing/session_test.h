@@ -66,6 +66,8 @@ class HeldService final : public api::KvService {
   void write(const api::WriteRequest& request, api::WriteDone done) override {
     last_durability = request.durability;
     if (request.mixed_run) mixed_runs.emplace_back(request.commands.size(), request.mixed_run->firm_commands);
+    links += request.link ? std::to_string(request.link->place) + (request.link->is_last ? "." : "") : "-";
+    last_level = request.cross_group;
     write_calls += request.may_join_run ? 'j' : 'w';
     writes.push_back(std::move(done));
   }
@@ -103,13 +105,6 @@ class HeldService final : public api::KvService {
     const api::Item item{.found = are_enough};
     std::exchange(reads.at(i), nullptr)({.status = std::move(status), .items = std::span(&item, 1), .count = copies});
   }
-  // Answers a read in the log.
-  void answer_value(size_t i, std::string_view value, uint64_t version = 0) {
-    api::WriteReply reply;
-    reply.results.push_back(api::look_result({.found = true, .value = value}, WallMillis()));
-    reply.position.version = Version(version != 0 ? version : i + 1);
-    std::exchange(writes.at(i), nullptr)(std::move(reply));
-  }
   void answer_read(size_t i, std::string_view value) {
     const api::Item item{.found = true, .key = {}, .value = value, .version = {}, .deadline = {}};
     std::exchange(reads.at(i), nullptr)({.status = {}, .items = std::span(&item, 1)});
@@ -120,6 +115,8 @@ class HeldService final : public api::KvService {
   std::vector<std::string> last_keys;                 // of the newest read
   std::vector<std::vector<std::string>> all_keys;
   std::vector<std::pair<api::Aspect, std::string>> last_queries;  // of a run
+  std::string links;  // for each write its place in its chain, with a dot after the last one; or '-'
+  api::CrossGroup last_level = api::CrossGroup::kDefault;
   std::string write_calls;    // w: a write; j: one that may join a run; s: send_runs()
   bool knows_groups = false;  // each first letter of a key has one
   api::KeyspaceRef last_keyspace;
@@ -146,22 +143,10 @@ class SessionTest : public ::testing::Test {
     stream.held.erase(0, consumed);
   }
   void resume() {
+    loop.run();
     if (!stream.paused) feed("");
   }
   std::string taken() { return std::exchange(stream.out, {}); }
-  // A pipeline in which a write has to wait for a read of another key.
-  void mix() {
-    const size_t reads = kv.reads.size();
-    const size_t writes = kv.writes.size();
-    feed("GET a\r\nSET b 1\r\n");
-    ASSERT_EQ(kv.reads.size(), reads + 1);
-    EXPECT_EQ(kv.writes.size(), writes);
-    loop.time = loop.time + Micros(1);
-    kv.answer_read(reads, "x");
-    resume();
-    ASSERT_EQ(kv.writes.size(), writes + 1);
-    kv.answer_write(writes);
-  }
 
   TestLoop loop;
   HeldService kv;

@@ -1,6 +1,7 @@
 // Goal: the commands of a mixed run keep their order, whatever becomes of the run.
 #include <gmock/gmock.h>
 
+#include "api/errors.h"
 #include "server/testing/session_test.h"
 
 namespace flux::server::resp {
@@ -133,6 +134,78 @@ TEST_F(MixedRuns, a_slow_group_delays_earlier_replies_only_until_a_timer) {
   EXPECT_LT(stream.flushed, stream.out.size());
   if (loop.newest_timer) loop.newest_timer();
   EXPECT_EQ(stream.flushed, stream.out.size());
+}
+
+class Chains : public MixedRuns {
+ protected:
+  Chains() { admin.version = kVersion4; }
+
+  void refuse_as_out_of_turn(size_t i) {
+    std::exchange(kv.writes.at(i), nullptr)({.status = api::out_of_turn()});
+    loop.run();
+  }
+};
+
+TEST_F(Chains, each_group_gets_one_and_a_read_before_a_write_of_its_key_is_firm) {
+  feed("PERSIST a\r\nGET a\r\nGET b\r\nMSET a 1 a2 2\r\nGET a\r\n");
+  EXPECT_EQ(kv.links, "012.-");
+  EXPECT_EQ(kv.mixed_runs, (Sent{{2, 2}, {1, 0}, {1, 0}}));
+  answer(0, "+x"), answer(1, "++"), answer(2, "y"), answer(3, "z");
+  EXPECT_EQ(taken(), ":1\r\n$1\r\nx\r\n$1\r\nz\r\n+OK\r\n$1\r\ny\r\n");
+}
+
+TEST_F(Chains, the_links_behind_a_refused_one_come_again_behind_it) {
+  feed("PERSIST a\r\nGET a\r\nMSET a 1 a2 2\r\nGET a\r\n");
+  fail(0, ErrorCode::kOutOfMemory);
+  refuse_as_out_of_turn(1);
+  EXPECT_EQ(kv.writes.size(), 3U);
+  refuse_as_out_of_turn(2);
+  answer(3, "+");
+  EXPECT_EQ(kv.links, "012.-") << "MSET waits for the read of its key";
+  kv.answer_read(0, "x");
+  loop.run();
+  EXPECT_EQ(kv.links, "012.-01.");
+  answer(4, "++"), answer(5, "1");
+  EXPECT_EQ(taken(), ":1\r\n$1\r\nx\r\n+OK\r\n$1\r\n1\r\n");
+}
+
+TEST_F(Chains, a_link_that_a_later_one_has_passed_is_not_sent_again) {
+  feed("PERSIST a\r\nGET a\r\nMSET a 1 a2 2\r\n");
+  fail(0, ErrorCode::kPrecondition);
+  answer(1, "++");
+  EXPECT_EQ(kv.writes.size(), 2U);
+  EXPECT_THAT(taken(), ::testing::MatchesRegex("-ERR why.*the read has no answer.*OK\r\n"));
+}
+
+TEST_F(Chains, a_group_without_chains_gets_each_request_by_itself) {
+  feed("PERSIST a\r\nMSET a 1 a2 2\r\nGET a\r\n");
+  for (size_t i = 0; i < 3; ++i) refuse_as_out_of_turn(i);
+  EXPECT_EQ(kv.links, "012.-01.");
+  refuse_as_out_of_turn(4), refuse_as_out_of_turn(5);
+  answer(3, "+"), answer(6, "++");
+  kv.answer_read(0, "1");
+  EXPECT_EQ(taken(), ":1\r\n+OK\r\n$1\r\n1\r\n");
+}
+
+TEST_F(Chains, a_message_waits_for_the_requests_before_it_and_holds_none_back) {
+  feed("SET a 1\r\nPUBLISH c 1\r\nSET a 2\r\nMULTI\r\nSET a 3\r\nPUBLISH c 2\r\nEXEC\r\nSUBSCRIBE c\r\n");
+  ASSERT_EQ(kv.writes.size(), 3U);
+  EXPECT_FALSE(session->is_subscriber());
+  answer(0, "+");
+  EXPECT_THAT(taken(), ::testing::StartsWith("+OK\r\n:0\r\n"));
+}
+
+TEST_F(Chains, a_job_follows_its_data_in_another_group) {
+  feed("SET a1 x\r\nLPUSH queue 1\r\nSET a2 x\r\nLPUSH queue 2\r\n");
+  EXPECT_EQ(kv.writes.size(), 1U);
+  answer(0, "+");
+  EXPECT_EQ(kv.mixed_runs, (Sent{{3, 0}}));
+  EXPECT_EQ(kv.last_level, api::CrossGroup::kOrdered);
+}
+
+TEST_F(Chains, jobs_without_other_writes_go_to_their_groups_at_once) {
+  feed("LPUSH a 1\r\nLPUSH b 1\r\nSET c 1\r\nSET d 1\r\n");
+  EXPECT_EQ(kv.links, "----");
 }
 
 }  // namespace

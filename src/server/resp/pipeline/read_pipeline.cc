@@ -8,12 +8,6 @@
 namespace flux::server::resp {
 namespace {
 
-void format_read_in_log(Reply& reply, api::CommandResult& result, ReadFormatter format, int64_t extra) {
-  api::OwnedReadReply found;
-  found.assign({&result, 1});
-  found.view().status.ok() ? format(reply, found.view(), extra) : reply.error(found.view().status);
-}
-
 // Whether some keys of a run may have had an answer, if they had been read alone.
 bool concerns_only_some(const api::ReadReply& failed) {
   constexpr ErrorCode kOfOneKey[] = {ErrorCode::kWrongType,  ErrorCode::kTooLarge,       ErrorCode::kNoSpace,
@@ -36,7 +30,7 @@ void ReadPipeline::begin(uint64_t number, api::ReadRequest& request, bool may_jo
   if (const Status status = api::OwnedRead::encode(request, slot.bytes); !status.ok())
     return complete(number, [&](Reply& reply) { reply.error(status); });
   if (has_unsent_runs()) send_runs();  // a later read must not show an older value
-  slot.in_log ? read_in_log(number, std::get<api::GetRequest>(request.what)) : send_read(number, request);
+  send_read(number, request);
 }
 
 // A gateway caches and joins reads by their keys.
@@ -61,10 +55,27 @@ void ReadPipeline::add_positions(uint64_t number, api::ReadRequest& request) con
 void ReadPipeline::send_read(uint64_t number, api::ReadRequest& request) {
   add_positions(number, request);
   replies_.at(number).sent = ++sends_;
+  if (Groups groups = groups_to_guard(request); !groups.empty()) open_.emplace(number, std::move(groups));
   owner_.kv().read(request, [this, held = ReadOwnerPtr(&owner_), number](const api::ReadReply& answer) {
-    const bool is_unusable = !open_runs_.empty() && has_passed_run(number, answer);
-    if (!answer_read(number, answer, is_unusable)) postpone(number);
+    const bool is_early = !open_.empty() && has_passed(number, answer);
+    if (!open_.empty()) open_.erase(number);
+    replies_.at(number).has_passed = is_early;
+    if (!answer_read(number, answer, is_early)) postpone(number);
   });
+}
+
+// A gateway answers weak reads from its cache, in any order.
+ReadPipeline::Groups ReadPipeline::groups_to_guard(const api::ReadRequest& request) const {
+  const auto* const get = std::get_if<api::GetRequest>(&request.what);
+  if (get == nullptr || get->wanted().aspect <= api::Aspect::kIfString) return {};
+  if (context_.proxy != nullptr && request.consistency > api::Consistency::kLease) return {};
+  if (const std::optional<GroupId> only = owner_.kv().only_group()) return {*only};
+  Groups groups;
+  for (const std::string_view key : get->keys) {
+    const std::optional<GroupId> group = owner_.kv().group_for_run(request.keyspace, key);
+    if (group && std::ranges::find(groups, *group) == groups.end()) groups.push_back(*group);
+  }
+  return groups;
 }
 
 bool ReadPipeline::answer_read(uint64_t number, const api::ReadReply& answer, bool is_unusable) {
@@ -97,37 +108,6 @@ bool ReadPipeline::answer_read(uint64_t number, const api::ReadReply& answer, bo
   return true;
 }
 
-void ReadPipeline::read_in_log(uint64_t number, const api::GetRequest& get) {
-  replies_.at(number).sent = ++sends_;
-  const api::Command command = api::Look{.key = get.keys.front(), .query = get.wanted()};
-  owner_.kv().write({.commands = std::span(&command, 1),
-                     .keyspace = settings_.keyspace,
-                     .lane = client_.lane(),
-                     .cross_group = settings_.cross_group},
-                    [this, held = ReadOwnerPtr(&owner_), number](api::WriteReply answer) {
-                      const ReplySlot& at = replies_.at(number);
-                      const ReadFormatter formatter = at.read_format;
-                      const int64_t given = at.extra;
-                      const Status& status = answer.status;
-                      const bool failed = status.code() == ErrorCode::kNoSpace ||
-                                          status.code() == ErrorCode::kOverloaded || is_indeterminate(status.code());
-                      if (failed) order_.log_failed();
-                      const bool may_be_early =
-                          status.ok() && !order_.saw_earlier_writes(at.touch, answer.position.version);
-                      if (failed || may_be_early || is_overtaken(number) || !has_room(number)) return postpone(number);
-                      replies_.note_end(at, status.code(), answer.stages);
-                      if (status.ok()) {
-                        context_.stats.usage.looked_up(answer.results.front().had_value);
-                        history_.seen.note(answer.positions());
-                        history_.last_read = {.served = api::Consistency::kLinearizable};
-                      }
-                      complete(number, [&](Reply& reply) {
-                        if (!status.ok()) return reply.error(status);
-                        format_read_in_log(reply, answer.results.front(), formatter, given);
-                      });
-                    });
-}
-
 // A few bytes of requests can ask for more than the memory holds: many large values, or one of them many times. So a
 // reply that finds no room is dropped, and the read is sent again when the client has read what was before it.
 bool ReadPipeline::has_room(uint64_t number) const {
@@ -148,19 +128,13 @@ void ReadPipeline::repeat_postponed() {
   while (!replies_.is_closed() && repeated_ < repeated_max_ && !postponed_.empty() && has_room(*postponed_.begin())) {
     const uint64_t number = *postponed_.begin();
     ReplySlot& slot = replies_.at(number);
-    if (!open_runs_.empty() && open_runs_.begin()->first < number) return;  // it would pass that run again
-    // The read leaves the log, so the log no longer orders it after the writes of its key.
-    if (slot.in_log && order_.is_being_written(slot.touch)) return;
+    if (slot.has_passed && !open_.empty() && open_.begin()->first < number) return;  // it would pass again
     postponed_.erase(postponed_.begin());
     slot.repeated = true;
     ++repeated_;
     note_repeated(number);
     const Result<api::OwnedRead> read = api::OwnedRead::decode(slot.bytes);
     api::ReadRequest request = read.value().view(keys);
-    // The positions of a read in the log lack the writes that were under way.
-    if (slot.in_log && request.consistency == api::Consistency::kSession) {
-      request.consistency = api::Consistency::kLinearizable;
-    }
     send_read(number, request);
   }
 }
@@ -199,7 +173,7 @@ void ReadPipeline::send_runs() {
     }
     add_positions(slots.front(), request);
     ++sends_;
-    open_runs_.emplace(slots.front(), run->group());
+    open_.emplace(slots.front(), Groups{run->group()});
     for (const uint64_t slot : slots) replies_.at(slot).sent = sends_;
     owner_.kv().read(request, [this, held = ReadOwnerPtr(&owner_), run = std::move(run)](const api::ReadReply& answer) {
       on_run_answered(*run, answer);
@@ -213,19 +187,23 @@ void ReadPipeline::keep_read(uint64_t slot, const api::ReadRequest& small) {
   FLUX_CHECK(kept.ok());
 }
 
-// A run waits if one of its keys must expire first. Its other keys would then be read after later reads of them, and
-// show a newer value than those.
-bool ReadPipeline::has_passed_run(uint64_t slot, const api::ReadReply& answer) const {
+// A long read waits for its thread, and any read waits if one of its keys must expire first. It then shows a newer
+// state than the later reads that its group has answered meanwhile.
+bool ReadPipeline::has_passed(uint64_t slot, const api::ReadReply& answer) const {
   const std::span<const api::Position> positions = answer.positions();
-  return answer.status.ok() && std::any_of(open_runs_.begin(), open_runs_.lower_bound(slot), [&](const auto& run) {
-           return std::ranges::find(positions, run.second, &api::Position::group) != positions.end();
+  const auto has_answered = [&](GroupId group) {
+    return std::ranges::find(positions, group, &api::Position::group) != positions.end();
+  };
+  return answer.status.ok() && std::any_of(open_.begin(), open_.lower_bound(slot), [&](const auto& earlier) {
+           return std::ranges::any_of(earlier.second, has_answered);
          });
 }
 
 void ReadPipeline::on_run_answered(const ReadRun& run, const api::ReadReply& answer) {
   const std::span<const uint64_t> slots = run.slots();
-  open_runs_.erase(slots.front());
-  const bool is_unusable = answer.status.ok() ? has_passed_run(slots.front(), answer) : concerns_only_some(answer);
+  open_.erase(slots.front());
+  const bool is_early = has_passed(slots.front(), answer);
+  const bool is_unusable = answer.status.ok() ? is_early : concerns_only_some(answer);
   api::ReadReply one = answer;
   for (size_t i = 0; i < slots.size(); ++i) {
     const bool has_item = i < answer.items.size();
@@ -233,6 +211,7 @@ void ReadPipeline::on_run_answered(const ReadRun& run, const api::ReadReply& ans
     if (answer_read(slots[i], one, is_unusable || (answer.status.ok() && !has_item))) continue;
     ReadRun::Views views;
     keep_read(slots[i], run.alone(i, views));
+    replies_.at(slots[i]).has_passed = is_early;
     postpone(slots[i]);
   }
 }

@@ -55,11 +55,9 @@ class ReadPipeline {
   explicit ReadPipeline(const Parts& parts)
       : owner_(parts.owner),
         context_(parts.context),
-        client_(parts.client),
         settings_(parts.settings),
         history_(parts.history),
-        replies_(parts.replies),
-        order_(parts.order) {}
+        replies_(parts.replies) {}
 
   // Sends a read with the settings of the connection, or keeps it until send_runs() if it `may_join_run`. Its answer
   // fills the slot. REQUIRES: the slot has the formatter.
@@ -71,9 +69,12 @@ class ReadPipeline {
   void repeat_postponed();
 
  private:
-  // These two REQUIRE that the slot has the encoded read.
+  using Groups = absl::InlinedVector<GroupId, 2>;
+
+  // REQUIRES: the slot has the encoded read.
   void send_read(uint64_t number, api::ReadRequest& request);
-  void read_in_log(uint64_t number, const api::GetRequest& get);
+  // The groups in which later reads may be answered before this one. Empty for a read that takes no long time.
+  Groups groups_to_guard(const api::ReadRequest& request) const;
   // nullopt: the read is not fit for a run.
   std::optional<GroupId> group_for_run(const api::ReadRequest& request) const;
   void join_run(GroupId group, uint64_t slot, const api::ReadRequest& request);
@@ -87,8 +88,8 @@ class ReadPipeline {
   bool answer_read(uint64_t number, const api::ReadReply& answer, bool is_unusable);
   // Stores a read of a run in its slot, so that it can be sent again.
   void keep_read(uint64_t slot, const api::ReadRequest& small);
-  // Whether an earlier run is still open in a group that has answered this read.
-  bool has_passed_run(uint64_t slot, const api::ReadReply& answer) const;
+  // Whether an earlier read is still open in a group that has answered this one.
+  bool has_passed(uint64_t slot, const api::ReadReply& answer) const;
   void on_run_answered(const ReadRun& run, const api::ReadReply& answer);
   // Whether the replies that the client has yet to read leave room for this one.
   bool has_room(uint64_t number) const;
@@ -100,16 +101,14 @@ class ReadPipeline {
 
   ReadOwner& owner_;
   SessionContext& context_;
-  const ClientInfo& client_;
   const ClientSettings& settings_;
   ClientHistory& history_;
   ReplyQueue& replies_;
-  RequestOrder& order_;
 
-  std::vector<std::unique_ptr<ReadRun>> runs_;    // not sent yet
-  absl::btree_map<uint64_t, GroupId> open_runs_;  // sent and not answered, by their first slot
-  std::set<uint64_t> postponed_;                  // slots of reads that are sent again once there is room
-  size_t repeated_ = 0;                           // of these, the ones under way
+  std::vector<std::unique_ptr<ReadRun>> runs_;  // not sent yet
+  absl::btree_map<uint64_t, Groups> open_;      // runs, and reads that may take long, by their first slot
+  std::set<uint64_t> postponed_;                // slots of reads that are sent again once there is room
+  size_t repeated_ = 0;                         // of these, the ones under way
   struct Repetition {
     uint64_t number;  // of the slot
     uint64_t sent;

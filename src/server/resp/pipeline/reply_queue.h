@@ -41,9 +41,10 @@ struct ReplySlot {
   bool repeated = false;  // a read that is being sent again
   uint64_t sent = 0;      // a read: when it was sent last, as a count of the ReadPipeline
   Touch touch;
-  bool in_log = false;          // a read that runs in the log
-  bool is_queued = false;       // the MixedPipeline has the request, so the RequestOrder does not
-  bool follows_in_run = false;  // it is a small request that came together with the one before
+  bool has_passed = false;       // a read that was answered before an earlier one, and must follow that now
+  bool is_sent_message = false;  // later turns need not wait for its reply
+  bool is_queued = false;        // the MixedPipeline has the request, so the RequestOrder does not
+  bool follows_in_run = false;   // it is a small request that came together with the one before
   bool is_muted = false;
   bool continues_reply = false;  // of the slot before
   bool is_in_pieces = false;
@@ -69,6 +70,7 @@ class ReplyQueue {
   void close() { closed_ = true, write_done(); }
   bool is_closed() const { return closed_; }
   void drop_stream() { stream_.reset(); }
+  void replace_stream(std::unique_ptr<env::Stream> stream) { stream_ = std::move(stream); }
   // Has the stream send its outbox. While the rest of a pipeline is about to be answered, that waits for a moment.
   void flush();
   // Ends all waiting. Call it before drop_stream(), and before the queue or its context is destroyed.
@@ -88,15 +90,26 @@ class ReplyQueue {
   }
   bool is_inside_reply() const { return !slots_.empty() && slots_.front().continues_reply; }
 
-  // --- Tasks that run once the replies before their slot have left
-  void await_turn(uint64_t number, absl::AnyInvocable<void(uint64_t slot)> task) {
-    turns_[number] = std::move(task);
-    take_turn();
+  // --- Tasks that run once the requests before their slot are answered
+  using Turn = absl::AnyInvocable<void(uint64_t slot)>;
+  // What becomes of a task if the connection is closed before its turn.
+  enum class AtClose : uint8_t { kIsDropped, kRuns };
+  bool has_turn(uint64_t number) {
+    answered_ = std::max(answered_, first_);
+    while (answered_ < number && (at(answered_).done || at(answered_).is_sent_message)) ++answered_;
+    return answered_ >= number;
+  }
+  void await_turn(uint64_t number, Turn task, AtClose at_close) {
+    if (has_turn(number) || (closed_ && at_close == AtClose::kRuns)) return task(number);
+    turns_[number] = {std::move(task), at_close};
   }
   bool awaits_turn(uint64_t number) const { return turns_.contains(number); }
-  bool is_turn_due() const { return !turns_.empty() && turns_.begin()->first == first_; }
+  bool has_turns() const { return !turns_.empty(); }
+  bool is_turn_due() { return has_turns() && has_turn(turns_.begin()->first); }
+  // REQUIRES: is_turn_due(), or the queue is closed.
   void take_turn() {
-    if (is_turn_due()) turns_.extract(turns_.begin()).mapped()(first_);
+    auto turn = turns_.extract(turns_.begin());
+    if (!closed_ || turn.mapped().second == AtClose::kRuns) turn.mapped().first(turn.key());
   }
 
   // The reply of the next slot is the outcome of this line.
@@ -171,7 +184,8 @@ class ReplyQueue {
   uint64_t first_ = 0;                                             // the number of slots_.front()
   std::map<uint64_t, std::string> pushes_;                         // by the slot whose reply they follow
   std::map<uint64_t, std::unique_ptr<PiecewiseReply>> in_pieces_;  // by slot
-  std::map<uint64_t, absl::AnyInvocable<void(uint64_t)>> turns_;   // by slot
+  uint64_t answered_ = 0;                                          // see has_turn()
+  std::map<uint64_t, std::pair<Turn, AtClose>> turns_;             // by slot
   std::map<uint64_t, access::AuditLine> audits_;                   // by slot
   env::TimerId flush_timer_;
   bool is_writing_in_pieces_ = false;

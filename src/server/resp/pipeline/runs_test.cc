@@ -52,12 +52,6 @@ TEST_F(Runs, a_write_waits_for_a_run_and_half_a_request_holds_none_back) {
   EXPECT_EQ(kv.writes.size(), 1U);
 }
 
-TEST_F(Runs, reads_behind_a_write_stay_in_the_log) {
-  feed("SET a1 v\r\nGET a1\r\nGET a2\r\n");
-  EXPECT_EQ(kv.all_keys, Requests{});
-  EXPECT_EQ(kv.write_calls, "jwws");
-}
-
 TEST_F(Runs, a_long_pipeline_has_several_runs) {
   std::string requests;
   for (size_t i = 0; i < 2 * ReadRun::kReadsMax + 3; ++i) requests += "GET a\r\n";
@@ -110,6 +104,18 @@ TEST_F(Runs, a_read_that_passes_a_run_of_its_group_is_repeated_after_it) {
   ASSERT_EQ(kv.reads.size(), 6U);
   for (size_t i = 3; i < 6; ++i) answer(i, {"2"});
   EXPECT_EQ(taken(), "$-1\r\n$1\r\n2\r\n$1\r\n2\r\n$1\r\n2\r\n$1\r\n2\r\n");
+}
+
+TEST_F(Runs, a_read_that_passes_a_long_read_of_its_group_is_repeated_after_it) {
+  feed("SINTERCARD 2 a1 a2\r\nGET a1\r\nGET b1\r\n");
+  ASSERT_EQ(kv.all_keys, (Requests{{"a1", "a2"}, {"a1"}, {"b1"}}));
+  answer(2, {"other"});
+  answer(1, {"old"});
+  EXPECT_EQ(kv.reads.size(), 3U);
+  fail(0, ErrorCode::kWrongType);
+  ASSERT_EQ(kv.all_keys.size(), 4U);
+  answer(3, {"new"});
+  EXPECT_THAT(taken(), ::testing::EndsWith("$3\r\nnew\r\n$5\r\nother\r\n"));
 }
 
 TEST_F(Runs, a_run_of_a_session_names_its_positions) {

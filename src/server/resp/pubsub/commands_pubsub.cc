@@ -15,9 +15,6 @@
 namespace flux::server::resp {
 namespace {
 
-// A gateway relays larger messages of a client one at a time, so that its pipeline takes little memory.
-constexpr size_t kPipelinedPayloadBytesMax = 16_KiB;
-
 // Tells the client of a subscription that has begun or ended. Null: there was none to end.
 void confirm(Reply& reply, std::string_view word, const std::string_view* name, size_t count) {
   reply.push(3);
@@ -94,17 +91,15 @@ RelayRequest to_relay(std::string_view channel, std::string_view payload, bool i
   return {.subscriber = 0, .words = {is_sharded ? "spublish" : "publish", channel, payload}};
 }
 
-void relay_message(Session& session, Arguments arguments, bool is_sharded) {
+std::string long_channel() { return fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax); }
+
+void relay_message(Session& session, uint64_t slot, const Message& message) {
   const bool counts_own = !covers_cluster(session);
-  const auto own =
-      static_cast<int64_t>(counts_own ? session.context().pubsub.count_receivers(arguments[1], is_sharded) : 0);
-  // A subscriber must get its own message before its next request ends the subscription.
-  const bool pauses = arguments[2].size() > kPipelinedPayloadBytesMax || session.is_subscriber();
-  if (pauses) session.pause_requests();
-  relay_of(session)->send(to_relay(arguments[1], arguments[2], is_sharded),
-                          [self = SessionPtr(&session), slot = session.open_slot(), counts_own, own,
-                           pauses](const Result<std::string_view>& answer) {
-                            if (pauses) self->resume_requests();
+  const auto own = static_cast<int64_t>(
+      counts_own ? session.context().pubsub.count_receivers(message.channel, message.is_sharded) : 0);
+  session.replies().at(slot).is_sent_message = true;
+  relay_of(session)->send(to_relay(message.channel, message.payload, message.is_sharded),
+                          [self = SessionPtr(&session), slot, counts_own, own](const Result<std::string_view>& answer) {
                             self->complete(slot, [&](Reply& reply) {
                               if (!answer.ok()) return reply.error(answer.status());
                               reply.integer(counts_own ? own : parse_integer(*answer).value_or(0));
@@ -112,17 +107,17 @@ void relay_message(Session& session, Arguments arguments, bool is_sharded) {
                           });
 }
 
+// The message tells of the earlier requests, so it waits for them. Later requests go on.
 template <bool is_sharded>
 void publish(Session& session, Arguments arguments) {
-  SessionContext& context = session.context();
-  if (arguments[1].size() > kChannelBytesMax) {
-    return session.reply_error(fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax));
-  }
-  if (relay_of(session) != nullptr) return relay_message(session, arguments, is_sharded);
-  const size_t count = publish_everywhere(
-      context, {.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])},
-      covers_cluster(session));
-  session.reply([&](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
+  if (arguments[1].size() > kChannelBytesMax) return session.reply_error(long_channel());
+  Message message{.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])};
+  auto send = [&session, message = std::move(message)](uint64_t slot) mutable {
+    if (relay_of(session) != nullptr) return relay_message(session, slot, message);
+    const size_t count = publish_everywhere(session.context(), std::move(message), covers_cluster(session));
+    session.complete(slot, [count](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
+  };
+  session.in_turn(std::move(send), session.is_in_exec() ? ReplyQueue::AtClose::kRuns : ReplyQueue::AtClose::kIsDropped);
 }
 
 template <bool is_sharded>
@@ -161,6 +156,14 @@ size_t publish_everywhere(SessionContext& context, Message message, bool counts_
   if (context.broadcast) send_to_other_nodes(context, message);
   const size_t distant = counts_all ? context.pubsub.distant().count_receivers(message.channel, message.is_sharded) : 0;
   return distant + context.pubsub.publish(context.loop_number, std::move(message));
+}
+
+void publish_at_node(Session& session, const Command& command, Arguments arguments, Reply& reply) {
+  if (arguments[1].size() > kChannelBytesMax) return reply.error(long_channel());
+  Message message{
+      .is_sharded = command.first_key != 0, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])};
+  reply.integer(
+      static_cast<int64_t>(publish_everywhere(session.context(), std::move(message), covers_cluster(session))));
 }
 
 void tell_events_to_older_nodes(SessionContext& context) {

@@ -282,11 +282,11 @@ void PubSub::deliver_waiting(Part& part) {
 
 void PubSub::when_delivered(size_t loop, env::Task done) {
   if (parts_.size() == 1 && parts_.front()->waiting_bytes == 0) return done();
-  struct Wait {
+  struct Delivery {
     env::Task done;
     std::atomic<size_t> left = 0;
   };
-  const auto wait = std::make_shared<Wait>();
+  const auto wait = std::make_shared<Delivery>();
   wait->done = std::move(done);
   wait->left = parts_.size();
   for (const auto& part : parts_) {

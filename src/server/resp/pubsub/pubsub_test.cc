@@ -123,9 +123,10 @@ TEST_F(PubSubTest, a_subscriber_in_resp2_may_send_few_commands) {
 TEST_F(PubSubTest, a_message_follows_the_confirmation_of_its_subscription) {
   const Wire client = network.dial();
   ask(client, "HELLO 3\r\n");
-  EXPECT_EQ(ask(client, "GET k\r\nSUBSCRIBE a\r\nPUBLISH a x\r\nPING\r\nPUBLISH a y\r\n"),
-            "_\r\n>3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n>3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nx\r\n"
-            ">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\ny\r\n:1\r\n+PONG\r\n:1\r\n");
+  EXPECT_EQ(
+      ask(client, "GET k\r\nSUBSCRIBE a\r\nPUBLISH a x\r\nPING\r\nPUBLISH a y\r\n"),
+      "_\r\n>3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n>3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nx\r\n:1\r\n+PONG\r\n"
+      ">3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\ny\r\n:1\r\n");
 }
 
 TEST_F(PubSubTest, a_message_does_not_overtake_earlier_writes) {

@@ -211,7 +211,12 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                   .reports_reads = session.tracking() != nullptr && session.tracking()->wants_reads() &&
                                                    has_version_3,
                                   .counts_all = counts_all});
-  if (!counts_all && may_publish(*script, others) && session.has_version(kVersion2)) {
+  const bool has_one_group = has_version_3 && session.kv().only_group();
+  traits = {.bytes = bytes.size() + script->text.size(),
+            .may_use_other_keys = script->may_use_other_keys(),
+            .publishes = may_publish(*script, others)};
+  pauses = keys->empty() && !has_one_group;
+  if (!counts_all && traits.publishes && session.has_version(kVersion2)) {
     const std::vector<Audience> audiences =
         session.context().pubsub.audiences(arguments.subspan(3), kAudiencesBytesMax);
     if (!audiences.empty()) append_fields(bytes, audiences);
@@ -250,11 +255,11 @@ void run_script(Session& session, Arguments arguments, const ScriptText* script)
   const ScriptPlan plan(session, session.command(), arguments, script, session.keyspace_name(), "");
   if (!plan.error.empty()) return session.reply_error(plan.error);
   const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
-  const bool pauses = plan.must_pause_requests();
+  const bool pauses = plan.pauses;
   if (pauses) session.pause_requests();
   session.send_program(
-      {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}},
-      plan.bytes.size() + script->text.size(), [&session, pauses](uint64_t slot, const api::WriteReply& done) {
+      {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}}, plan.traits,
+      [&session, pauses](uint64_t slot, const api::WriteReply& done) {
         const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
         if (pauses) session.resume_requests();
         session.complete(slot,

@@ -10,6 +10,7 @@
 #include "base/codec.h"
 #include "base/text.h"
 #include "lua/script_calls.h"
+#include "server/resp/command.h"
 
 namespace flux::server::resp {
 namespace {
@@ -53,7 +54,31 @@ void evict_scripts(api::KvService& catalog, const std::string& from, ScriptCache
                std::move(remove));
 }
 
+bool has_only_declared_keys(const lua::VisibleCall& call) {
+  const Command* const command = command_table().find(call.command);
+  if (command == nullptr || command->names_channels()) return true;
+  if (command->has_movable_keys || command->may_need_preparing()) return false;
+  if (command->first_key == 0) return command->effect == Effect::kNone;
+  const auto count = static_cast<int>(call.is_declared.size());
+  // The last argument may stand for any number of them.
+  const int last = command->last_key < 0 ? count : command->last_key;
+  for (int at = command->first_key; at <= last; at += command->key_step) {
+    if (at > count || !call.is_declared[static_cast<size_t>(at - 1)]) return false;
+  }
+  return count >= command->first_key;
+}
+
 }  // namespace
+
+bool shows_only_declared_keys(std::string_view text) {
+  const std::optional<std::vector<lua::VisibleCall>> calls = lua::find_calls(text);
+  return calls && std::ranges::all_of(*calls, has_only_declared_keys);
+}
+
+bool ScriptText::may_use_other_keys() const {
+  if (keys_ == Keys::kUnknown) keys_ = shows_only_declared_keys(text) ? Keys::kDeclared : Keys::kAny;
+  return keys_ == Keys::kAny;
+}
 
 ScriptText::ScriptText(std::string_view digest, std::string_view source) {
   std::string bytes;

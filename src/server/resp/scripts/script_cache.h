@@ -31,8 +31,14 @@ inline constexpr size_t kEvaluatedScriptsBytesMax = 4_MiB;
 // The broadcast after SCRIPT FLUSH. No published message begins with this byte.
 inline constexpr std::string_view kScriptsFlushed = "\x02";
 
+// Whether all calls in the text of a script can be seen to use only its declared keys.
+bool shows_only_declared_keys(std::string_view text);
+
 struct ScriptText {
   ScriptText(std::string_view digest, std::string_view source);
+
+  // Whether the text may use keys that a call does not declare. The first call analyses it. Thread-safe.
+  bool may_use_other_keys() const;
 
   api::SharedText head;  // the first fields of a ScriptRequest; the views point into it
   std::string_view sha;  // lower case
@@ -40,6 +46,10 @@ struct ScriptText {
   bool names_publish = false;
   std::vector<std::string_view> selections;        // lua::find_selections()
   std::map<std::string, api::Function> functions;  // of a library, by their names in lower case
+
+ private:
+  enum class Keys : uint8_t { kUnknown, kDeclared, kAny };
+  mutable std::atomic<Keys> keys_ = Keys::kUnknown;
 };
 using ScriptPtr = std::shared_ptr<const ScriptText>;
 

@@ -13,7 +13,6 @@
 #include "base/probe.h"
 #include "base/text.h"
 #include "lua/interpreter.h"
-#include "lua/script_calls.h"
 #include "server/audited_requests.h"
 #include "server/resp/scripts/running_script.h"
 #include "server/resp/scripts/script_cache.h"
@@ -243,20 +242,6 @@ std::string refusal_by_flags(const Result<lua::Shebang>& shebang, bool is_read_o
   return "OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'";
 }
 
-bool has_only_declared_keys(const lua::VisibleCall& call) {
-  const Command* const command = command_table().find(call.command);
-  if (command == nullptr || command->names_channels()) return true;
-  if (command->has_movable_keys || command->may_need_preparing()) return false;
-  if (command->first_key == 0) return command->effect == Effect::kNone;
-  const auto count = static_cast<int>(call.is_declared.size());
-  // The last argument may stand for any number of them.
-  const int last = command->last_key < 0 ? count : command->last_key;
-  for (int at = command->first_key; at <= last; at += command->key_step) {
-    if (at > count || !call.is_declared[static_cast<size_t>(at - 1)]) return false;
-  }
-  return count >= command->first_key;
-}
-
 lua::End call_directly(lua::Host& calls, lua::Words words, int protocol, std::string& reply) {
   calls.call(words, protocol, reply);
   if (calls.must_stop()) return lua::End::kStopped;
@@ -315,8 +300,7 @@ class LuaEngine final : public api::ScriptEngine {
         known != uses_other_keys_.end())
       return known->second;
     if (uses_other_keys_.size() == kVerdictsMax) uses_other_keys_.clear();
-    const std::optional<std::vector<lua::VisibleCall>> calls = lua::find_calls(text);
-    return uses_other_keys_[std::string(sha)] = !calls || !std::ranges::all_of(*calls, has_only_declared_keys);
+    return uses_other_keys_[std::string(sha)] = !shows_only_declared_keys(text);
   }
 
  private:

@@ -58,8 +58,8 @@ const ScriptText& calling_script() {
   return kScript;
 }
 
-// One EXEC. The commands on keys form one program. Commands that need the connection, such as PUBLISH or INFO, run
-// after its commit.
+// One EXEC. The commands on keys form one program. Its messages are published after its commit, and then also run the
+// commands that need the connection, such as INFO.
 class Execution final : private commands::ProgramCall {
  public:
   enum class Listings : uint8_t { kInProgram, kAfterCommit };
@@ -80,17 +80,21 @@ class Execution final : private commands::ProgramCall {
       return connection.reply_error("EXECABORT Transaction discarded because of: " + status.message());
     }
     if (self.pauses_) connection.pause_requests();
-    if (commands.empty()) return self.finish(connection.open_slot(), {});
+    if (commands.empty() && !self.traits_.publishes) return self.finish(connection.open_slot(), {});
+    if (commands.empty()) {
+      return connection.in_turn([execution = std::move(execution)](uint64_t slot) { execution->finish(slot, {}); },
+                                ReplyQueue::AtClose::kRuns);
+    }
+    self.traits_.bytes = self.encoded_.size();
     connection.send_program({.commands = commands, .keyspace = *self.keyspace_, .branches = {.compares = self.guards_}},
-                            self.encoded_.size(),
-                            [execution = std::move(execution)](uint64_t slot, api::WriteReply reply) {
+                            self.traits_, [execution = std::move(execution)](uint64_t slot, api::WriteReply reply) {
                               execution->finish(slot, std::move(reply));
                             });
   }
 
  private:
   struct Step {
-    enum class Kind : uint8_t { kAnswered, kCommands, kScript, kOfConnection } kind = Kind::kAnswered;
+    enum class Kind : uint8_t { kAnswered, kCommands, kScript, kMessage, kOfConnection } kind = Kind::kAnswered;
     size_t commands = 0;
     StepFormat format;
     std::string reply;
@@ -168,10 +172,16 @@ class Execution final : private commands::ProgramCall {
     Step& step = steps_.emplace_back();
     if (&queued == last_write_) last_write_ = nullptr;
     if (!is_still_allowed(planned, arguments)) return;
-    if (planned.is_audited() && (!planned.needs_connection() || planned.flushes)) [[unlikely]]
+    const bool is_message = planned.publishes() && relay_of(*session_) == nullptr;
+    if (planned.is_audited() && (!planned.needs_connection() || planned.flushes || is_message)) [[unlikely]]
       audits_.emplace_back(steps_.size() - 1, audit_command(session_->principal(), planned, arguments, selected_name_));
     if (!planned.needs_connection()) return plan(planned, arguments);
     if (planned.runs_script()) return plan_script(planned, arguments, queued.script.get());
+    if (is_message) {
+      step.kind = Step::Kind::kMessage;
+      traits_.publishes = true;
+      return;
+    }
     if (planned.name == "swapdb") return plan_swap(arguments);
     if (last_write_ != nullptr && lists_keys(planned)) {
       std::vector<std::string_view> words = {"eval", "", "0"};
@@ -202,7 +212,9 @@ class Execution final : private commands::ProgramCall {
     if (!script.error.empty()) return reply_error(script.error);
     add_step(script.commands, {});
     steps_.back().kind = Step::Kind::kScript;
-    pauses_ = pauses_ || script.must_pause_requests();
+    pauses_ = pauses_ || script.pauses;
+    traits_.may_use_other_keys = traits_.may_use_other_keys || script.traits.may_use_other_keys;
+    traits_.publishes = traits_.publishes || script.traits.publishes;
   }
 
   bool is_still_allowed(const Command& planned, Arguments arguments) {
@@ -292,8 +304,8 @@ class Execution final : private commands::ProgramCall {
     bool has_slots = false;
     for (size_t i = 0; i < steps_.size(); ++i) {
       Step& step = steps_[i];
+      const Transaction::Queued& queued = transaction_->queue()[i];
       if (step.kind == Step::Kind::kOfConnection) {
-        const Transaction::Queued& queued = transaction_->queue()[i];
         session_->run_queued(*queued.command, transaction_->arguments_of(queued));
         has_slots = true;
         continue;
@@ -303,6 +315,8 @@ class Execution final : private commands::ProgramCall {
       Reply reply(step.reply, protocol_);
       if (step.kind == Step::Kind::kCommands) step.format.write(own, reply);
       if (step.kind == Step::Kind::kScript) reply.encoded(finish_script(*session_, own.back()));
+      if (step.kind == Step::Kind::kMessage)
+        publish_at_node(*session_, *queued.command, transaction_->arguments_of(queued), reply);
       if (!has_slots) first += step.reply;
       if (has_slots) session_->reply([&](Reply& out) { out.encoded(step.reply); });
     }
@@ -323,6 +337,7 @@ class Execution final : private commands::ProgramCall {
   std::vector<Step> steps_;  // one for each queued command
   std::string encoded_;      // a request for each step that has commands
   bool pauses_ = false;      // later requests of the connection wait for this one
+  ProgramTraits traits_;
   Status failure_;
   std::vector<std::pair<size_t, access::AuditLine>> audits_;  // of steps of the program
 };

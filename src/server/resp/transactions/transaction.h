@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "server/resp/command.h"
+#include "server/resp/pipeline/request_order.h"
 #include "server/resp/scripts/function_set.h"
 #include "server/resp/scripts/script_cache.h"
 
@@ -36,10 +37,14 @@ class Transaction {
 
   void add(const Command& command, Arguments arguments, ScriptPtr script);
   const std::vector<Queued>& queue() const { return queue_; }
-  bool has_read_of_connection() const {
-    return std::ranges::any_of(queue_, [](const Queued& each) {
-      return each.command->effect == Effect::kRead && each.command->needs_connection();
-    });
+  // Completes the touch of the EXEC. `relays_messages`: a PUBLISH has no reply at once, as at a gateway.
+  void add_to(Touch& touch, bool relays_messages) const {
+    for (const Queued& each : queue_) {
+      const Command& command = *each.command;
+      touch.wakes = touch.wakes || command.wakes_waiters;
+      if (command.needs_connection() && !command.runs_script() && (relays_messages || !command.publishes()))
+        touch.reads_afterwards = true;
+    }
   }
   // Valid until the next call of any member.
   Arguments arguments_of(const Queued& queued);
@@ -93,6 +98,13 @@ void run_script(Session& session, Arguments arguments, const ScriptText* script)
 // SCRIPT KILL and FUNCTION KILL.
 void kill_scripts(Session& session, Arguments);
 
+// How a script or a transaction relates to the other requests of its connection.
+struct ProgramTraits {
+  size_t bytes = 0;                 // about
+  bool may_use_other_keys = false;  // than it names
+  bool publishes = false;           // perhaps
+};
+
 // The commands that run a script or a function. They point into this object, the arguments, the script and the
 // session's account.
 struct ScriptPlan {
@@ -100,14 +112,17 @@ struct ScriptPlan {
   ScriptPlan(Session& session, const Command& command, Arguments arguments, const ScriptText* script,
              std::string_view keyspace, std::string_view other_key);
   ScriptPlan(const ScriptPlan&) = delete;
-  // Without declared keys, no latch would keep later writes of the connection behind a slow script.
-  bool must_pause_requests() const { return commands.size() == 1; }
 
   std::string error;                   // if set, it is the reply, and there are no commands
   std::vector<api::Command> commands;  // api::declared() for each key, then the script
   std::string bytes;
+  ProgramTraits traits;
+  // Without declared keys, nothing would keep later writes of the connection in other groups behind a slow script.
+  bool pauses = false;
 };
 
+// Publishes the message of a PUBLISH or SPUBLISH, and writes its reply. REQUIRES: this is no gateway.
+void publish_at_node(Session& session, const Command& command, Arguments arguments, Reply& reply);
 // Publishes the messages of a committed script, and returns its reply, which points into `result`.
 std::string_view finish_script(Session& session, const api::CommandResult& result);
 
