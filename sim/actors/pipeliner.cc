@@ -145,9 +145,9 @@ class Pipeliner final : public Actor {
   uint64_t count_ = 0;
 };
 
-class JobGiver final : public Actor {
+class JobProducer final : public Actor {
  public:
-  JobGiver(Stage& stage, Rng rng) : Actor(stage, Role::kClient, rng) {}
+  JobProducer(Stage& stage, Rng rng) : Actor(stage, Role::kClient, rng) {}
 
  private:
   static std::string key_of(uint64_t job) { return fmt::format("piped:job{}", job); }
@@ -160,10 +160,10 @@ class JobGiver final : public Actor {
       commands.push_back({"set", key_of(jobs_), std::to_string(jobs_)});
       commands.push_back({"rpush", "piped:jobs", std::to_string(jobs_)});
     }
-    if (!giver_.send(commands)) return;
+    if (!producer_.send(commands)) return;
     const std::set<uint64_t> missed = work(jobs_ - first);
-    const Replies replies = giver_.receive(commands.size(), Millis(8'000));
-    if (is_refusal(replies.back())) giver_.hang_up();
+    const Replies replies = producer_.receive(commands.size(), Millis(8'000));
+    if (is_refusal(replies.back())) producer_.hang_up();
     for (const uint64_t job : missed) {
       if (job >= first && !is_error(replies[2 * (job - first)]))
         report_difference(fmt::format("a worker gets job {} before its data", job));
@@ -186,7 +186,7 @@ class JobGiver final : public Actor {
   }
 
   static constexpr uint64_t kJobsMax = 6;
-  RespConnection giver_{*this, rng_.fork()};
+  RespConnection producer_{*this, rng_.fork()};
   RespConnection worker_{*this, rng_.fork()};
   uint64_t jobs_ = 0;
 };
@@ -195,7 +195,7 @@ class JobGiver final : public Actor {
 
 void add_pipeliner(Stage& stage, Rng rng, Actors& actors) {
   actors.push_back(std::make_unique<Pipeliner>(stage, rng.fork()));
-  actors.push_back(std::make_unique<JobGiver>(stage, rng.fork()));
+  actors.push_back(std::make_unique<JobProducer>(stage, rng.fork()));
 }
 
 }  // namespace flux::sim

@@ -1,4 +1,5 @@
-// The reasons for which a request waits although the node is well. docs/ARCHITECTURE.md says what ends each of them.
+// The reasons for which a request waits although the node is well. docs/internals/architecture.md says what ends each
+// of them.
 #pragma once
 
 #include <array>
@@ -31,6 +32,7 @@ enum class Wait : uint8_t {
   kIndex,
   kFeed,
   kOtherNodes,
+  kSettings,
   kOperatorCommand,
 };
 
@@ -55,6 +57,7 @@ inline constexpr auto kWaitNames = std::to_array<std::string_view>({"none",
                                                                     "index",
                                                                     "feed",
                                                                     "other_nodes",
+                                                                    "settings",
                                                                     "operator_command"});
 static_assert(kWaitNames.size() == static_cast<size_t>(Wait::kOperatorCommand) + 1);
 

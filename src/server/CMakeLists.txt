@@ -15,6 +15,7 @@ flux_test(server
   SOURCES change_json_test.cc open_feed_test.cc read_as_of_test.cc access/access_test.cc http/browser_test.cc
     access/audit_log_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc resp/command_table_test.cc resp/parser_test.cc
+    resp/pending_reply_test.cc
     resp/resp_test.cc resp/users_test.cc resp/cluster/cluster_map_test.cc resp/cluster/cluster_test.cc
     resp/keys/scan_test.cc resp/pipeline/positions_test.cc resp/pipeline/runs_test.cc resp/pubsub/pubsub_test.cc
     resp/nodes/interests_test.cc resp/pipeline/mixed_pipeline_test.cc resp/tracking/tracking_test.cc wire/users_test.cc wire/wire_test.cc

@@ -318,7 +318,7 @@ void BlockingCall::end(const Outcome& outcome) {
   const std::shared_ptr<BlockingCall> self = shared_from_this();
   state_ = State::kEnded;
   for (Part& part : parts_) leave(part);
-  const Client client = std::move(client_);
+  Client client = std::move(client_);
   abandon();
   client.done(outcome);
 }

@@ -32,7 +32,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
     ReplicationMode durability = ReplicationMode::kAsync;
     std::function<Status()> check_rights = {};  // called before the command runs; may be null
     std::function<void()> on_wait = {};         // called when the first try has found nothing; may be null
-    std::function<void(const Outcome&)> done = {};
+    absl::AnyInvocable<void(const Outcome&)> done = {};
     EarlierWaits* earlier = nullptr;  // is read and updated until `done`; may be null
   };
 

@@ -1,6 +1,6 @@
 flux_library(server_resp
   SOURCES command_table.cc commands_connection.cc commands_wait.cc databases.cc door.cc door_stats.cc parser.cc reply.cc session.cc
-    session_admission.cc session_blocking.cc session_calls.cc session_controls.cc cluster/cluster_map.cc
+    session_admission.cc session_blocking.cc session_calls.cc session_controls.cc session_pending.cc cluster/cluster_map.cc
     cluster/commands_cluster.cc cluster/commands_sentinel.cc cluster/sentinel.cc keys/commands_index.cc
     keys/commands_scan.cc keys/scan_cursor.cc operators/commands_access.cc operators/commands_client.cc
     operators/commands_process.cc operators/commands_server.cc operators/commands_slowlog.cc operators/commands_table.cc

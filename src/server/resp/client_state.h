@@ -26,6 +26,12 @@ struct ClientSettings {
   uint64_t muted_requests = 0;    // their replies are dropped, beginning with the current one
   bool covers_only_node = false;  // CLIENT SCOPE NODE
 
+  api::WriteRequest applied_to(api::WriteRequest request, const ClientInfo& client) const {
+    request.lane = client.lane();
+    request.durability = durability;
+    request.cross_group = cross_group;
+    return request;
+  }
   // kDefault: as the node is set.
   void set_cross_group(api::CrossGroup level, const SessionContext& context) {
     const bool is_ordered = level == api::CrossGroup::kDefault && context.kv.cross_group() == api::CrossGroup::kOrdered;

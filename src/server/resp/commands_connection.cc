@@ -17,16 +17,14 @@ namespace {
 
 // Creates the keyspace of a numbered database and selects it. The later requests of the connection wait for that.
 void create_and_select(Session& session, const std::string& name) {
-  session.pause_requests();
-  create_database(session, name, [self = SessionPtr(&session), slot = session.open_slot(), name](const Status& status) {
+  create_database(session, name, [self = session.defer(Wait::kDatabase), name](const Status& status) mutable {
     const std::optional<api::KeyspaceRef> found = self->context().admin.keyspace(name);
     if (found) {
       self->set_keyspace(name, *found);
     } else {
       self->settings().unselected = name;
     }
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) {
+    self.finish([&](Reply& reply) {
       if (found) return reply.ok();
       reply.error(
           Status(status.code(), fmt::format("database {} could not be created, and no database is selected now: {}",

@@ -48,19 +48,19 @@ uint64_t followers_in_quorum(const api::NodeStatus& status) {
   return group != status.groups.end() ? group->voters.size() / 2 : 0;
 }
 
-void answer_wait(const SessionPtr& session, uint64_t slot, const CopiesWait& wait, const api::CopiesFound& found) {
+void answer_wait(PendingReply pending, const CopiesWait& wait, const api::CopiesFound& found) {
   // Behind a gateway, a node of version 1 takes the question for malformed.
   if (found.status.code() == ErrorCode::kUnsupported || found.status.code() == ErrorCode::kInvalidArgument) {
-    return session->context().admin.status([session, slot, wait](const api::NodeStatus& status) {
-      answer_wait(session, slot, wait,
+    api::AdminService& admin = pending->context().admin;
+    return admin.status([pending = std::move(pending), wait](const api::NodeStatus& status) mutable {
+      answer_wait(std::move(pending), wait,
                   {.status = {}, .copies = followers_in_quorum(status), .are_synced = status.fsync == "always"});
     });
   }
   const bool is_lost = found.status.code() == ErrorCode::kLost;
-  if (is_lost) session->history().written.forget_lost();  // the client is told once
-  session->watch_for_hangup(false);
-  session->resume_requests();
-  session->complete(slot, [&](Reply& reply) {
+  if (is_lost) pending->history().written.forget_lost();  // the client is told once
+  pending->watch_for_hangup(false);
+  pending.finish([&](Reply& reply) {
     if (is_lost) return reply.error(found.status);
     if (!wait.is_for_aof) return reply.integer(static_cast<int64_t>(found.copies));
     reply.array(2);
@@ -69,7 +69,8 @@ void answer_wait(const SessionPtr& session, uint64_t slot, const CopiesWait& wai
   });
 }
 
-void await(const SessionPtr& session, uint64_t slot, const CopiesWait& wait) {
+void await(PendingReply pending, const CopiesWait& wait) {
+  const SessionPtr session(&*pending);
   SessionContext& context = session->context();
   const std::span<const api::Position> written = session->history().written.all();
   api::CopiesWanted wanted{.positions = {written.begin(), written.end()},
@@ -78,7 +79,7 @@ void await(const SessionPtr& session, uint64_t slot, const CopiesWait& wait) {
   if (session->history().has_written_catalog) wanted.positions.push_back(kWholeCatalog);
   if (wanted.positions.empty()) {
     const std::vector<GroupId> groups = context.admin.groups_of(session->keyspace());
-    if (groups.empty()) return answer_wait(session, slot, wait, {.status = {ErrorCode::kUnsupported, "no group"}});
+    if (groups.empty()) return answer_wait(std::move(pending), wait, {.status = {ErrorCode::kUnsupported, "no group"}});
     wanted.positions.push_back({.group = groups.front(), .index = {}, .version = {}});
   }
   session->watch_for_hangup(true);
@@ -88,11 +89,13 @@ void await(const SessionPtr& session, uint64_t slot, const CopiesWait& wait) {
     if (session->is_closing() || session->has_input_ended()) until = std::min(until, time + kWaitAfterHangup);
     return time < until ? time : MonoTime::infinite();
   };
-  api::await_copies(session->kv(), wanted, now, [session, slot, wait](const api::CopiesFound& found) {
-    if (found.has_count || session->history().written.all().empty()) return answer_wait(session, slot, wait, found);
-    session->history().written = {};
-    await(session, slot, wait);
-  });
+  api::await_copies(session->kv(), wanted, now,
+                    [pending = std::move(pending), wait](const api::CopiesFound& found) mutable {
+                      if (found.has_count || pending->history().written.all().empty())
+                        return answer_wait(std::move(pending), wait, found);
+                      pending->history().written = {};
+                      await(std::move(pending), wait);
+                    });
 }
 
 }  // namespace
@@ -116,8 +119,7 @@ void after_catalog_write(Session& session, const Status& status, absl::AnyInvoca
 static void cmd_wait(Session& session, Arguments arguments) {
   const std::optional<CopiesWait> wait = parse_wait(session, arguments);
   if (!wait) return;
-  session.pause_requests();
-  session.in_turn([&session, wait = *wait](uint64_t slot) { await(SessionPtr(&session), slot, wait); });
+  session.in_turn(Wait::kCopies, [wait = *wait](PendingReply pending) { await(std::move(pending), wait); });
 }
 
 void add_wait_commands(Rows& rows) {

@@ -78,8 +78,7 @@ bool Preparation::must_create_database(Session& session, Arguments arguments) {
   if (lacks_database(session, *database)) lacking.emplace_back(*database);
   if (session.command().name == "swapdb" && lacks_database(session, arguments[2])) lacking.emplace_back(arguments[2]);
   if (lacking.empty()) return false;
-  session.pause_requests();
-  create_databases(session, std::move(lacking));
+  create_databases(session, Pause(session, Wait::kDatabase), std::move(lacking));
   return true;
 }
 
@@ -94,19 +93,19 @@ std::vector<std::string> lacking_databases(Session& session, std::span<const std
   return lacking;
 }
 
-void Preparation::create_databases(Session& session, std::vector<std::string> databases) {
+void Preparation::create_databases(Session& session, Pause pause, std::vector<std::string> databases) {
   if (databases.empty()) {
-    return session.context().loop.post([this, self = SessionPtr(&session)] {
+    return session.context().loop.post([this, pause = std::move(pause)]() mutable {
       has_prepared_ = true;
-      self->resume_requests();
-      if (!self->closed()) self->go_on();
+      pause.end();
     });
   }
   std::string name(commands::keyspace_name(databases.back()));
   databases.pop_back();
-  create_database(session, std::move(name), [this, self = SessionPtr(&session), databases](const Status& status) {
-    create_databases(*self, status.ok() ? databases : std::vector<std::string>());
-  });
+  create_database(session, std::move(name),
+                  [this, &session, pause = std::move(pause), databases](const Status& status) mutable {
+                    create_databases(session, std::move(pause), status.ok() ? databases : std::vector<std::string>());
+                  });
 }
 
 }  // namespace flux::server::resp

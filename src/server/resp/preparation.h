@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "server/resp/command.h"
+#include "server/resp/pending_reply.h"
 #include "server/resp/scripts/function_cache.h"
 
 namespace flux::server::resp {
@@ -31,7 +32,7 @@ class Preparation {
   bool must_prepare_function(Session& session, Arguments arguments);  // commands_function.cc
   bool must_create_database(Session& session, Arguments arguments);   // databases.cc, as the rest
   // Then the paused request runs again, as a prepared one.
-  void create_databases(Session& session, std::vector<std::string> databases);
+  void create_databases(Session& session, Pause pause, std::vector<std::string> databases);
 
   bool has_prepared_ = false;  // for the request that waits
   ScriptPtr found_script_;     // of the current EVALSHA, if it is known already

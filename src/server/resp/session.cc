@@ -29,7 +29,6 @@ constexpr size_t kUnknownWorkBytes = 32_KiB;
 constexpr Micros kTurnMax = Millis(2);
 constexpr Micros kLongLoopTurn = Millis(10);
 constexpr Micros kTurnMin{100};
-constexpr size_t kTurnsAtOnce = 64;  // of ReplyQueue
 // Requests of a client that writes before it reads. Beyond this, and beyond the node's budget, the connection is not
 // read from; it is closed unless the client begins to read in time.
 constexpr size_t kBacklogBytesMax = 256_MiB;
@@ -55,6 +54,14 @@ bool may_change_connection(const Command& command, const Touch& touch) {
   if (!command.needs_connection() || touch.is_message || command.runs_script() || command.sets_caching) return false;
   if (command.in_multi == InMulti::kCommits) return touch.reads_afterwards;
   return command.in_multi != InMulti::kAtOnce && command.name != "unwatch";
+}
+
+// Lets the next requests wait for another turn of the loop, if those since `began` have taken long.
+void yield_if_long(Session& session, MonoTime began) {
+  env::Loop& loop = session.context().loop;
+  const MonoTime now = loop.precise_now();
+  if (now - began < (now - loop.now() < kLongLoopTurn ? kTurnMax : kTurnMin)) return;
+  loop.post([pause = Pause(session, Wait::kOtherClients)]() mutable { pause.end(); });
 }
 
 void show_to_monitors(Session& session, Arguments arguments) {
@@ -94,6 +101,7 @@ Session::Session(SessionContext& context, std::unique_ptr<env::Stream> stream, u
 Session::~Session() { detach(); }
 
 void Session::detach() {
+  is_detached_ = true;
   replies_.is_closed() ? blocking_.hang_up() : blocking_.abandon();
   monitor_.reset();
   tracking_.reset();
@@ -169,9 +177,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   const bool is_watched = context_.traffic && context_.traffic->is_watched();
   while (!closing_ && !replies_.is_closed() && consumed < bytes_max) {
     if (pauses_ != 0 || replies_.size() >= kPendingMax || write_bytes_ >= kWriteBytesMax || replies_.is_full()) {
-      hold_back(pauses_ != 0         ? Wait::kOperatorCommand
-                : replies_.is_full() ? Wait::kUnreadReplies
-                                     : Wait::kManyRequests);
+      hold_back(pauses_ != 0 ? paused_for_ : replies_.is_full() ? Wait::kUnreadReplies : Wait::kManyRequests);
       break;
     }
     set_parser_limits();
@@ -232,7 +238,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     const bool is_timed = consumed < data.size() && current_.command != nullptr && current_.command->needs_connection();
     if (is_timed && began == MonoTime()) began = context_.loop.precise_now();
     dispatch(parser_.arguments());
-    if (is_timed) yield_if_long(began);
+    if (is_timed) yield_if_long(*this, began);
     current_.arguments = {};
     current_.form = Form::kAlone;
   }
@@ -272,16 +278,6 @@ Wait Session::make_way() {
   const Wait wait = mixed_.wait_of(current_.command, current_.touch);
   if (wait == Wait::kNone && current_.form == Form::kAlone && reads_.has_unsent_runs()) reads_.send_runs();
   return wait;
-}
-
-void Session::yield_if_long(MonoTime began) {
-  const MonoTime now = context_.loop.precise_now();
-  if (now - began < (now - context_.loop.now() < kLongLoopTurn ? kTurnMax : kTurnMin)) return;
-  pause_requests();
-  context_.loop.post([self = SessionPtr(this)] {
-    self->resume_requests();
-    if (self->is_held_back() && !self->replies_.is_closed()) self->go_on();
-  });
 }
 
 void Session::dispatch(Arguments arguments) {
@@ -335,13 +331,6 @@ uint64_t Session::open_slot() {
   return replies_.next() - 1;
 }
 
-api::WriteRequest Session::with_settings(api::WriteRequest request) const {
-  request.lane = info_.lane();
-  request.durability = settings_.durability;
-  request.cross_group = settings_.cross_group;
-  return request;
-}
-
 void Session::write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra, bool all_or_nothing) {
   if (current_.form == Form::kInRun && current_.has_followers && commands.size() == 1 &&
       mixed_.wants(commands.front()) &&
@@ -358,13 +347,11 @@ void Session::write(std::span<const api::Command> commands, WriteFormatter forma
     return mixed_.add_write(number, commands.front());
   const bool may_join_run = current_.form == Form::kInRun && &kv() == &context_.kv;
   has_write_runs_ = has_write_runs_ || may_join_run;
-  const api::WriteRequest request{.commands = commands,
-                                  .keyspace = settings_.keyspace,
-                                  .all_or_nothing = all_or_nothing,
-                                  .lane = info_.lane(),
-                                  .durability = settings_.durability,
-                                  .may_join_run = may_join_run,
-                                  .cross_group = settings_.cross_group};
+  const api::WriteRequest request = settings_.applied_to({.commands = commands,
+                                                          .keyspace = settings_.keyspace,
+                                                          .all_or_nothing = all_or_nothing,
+                                                          .may_join_run = may_join_run},
+                                                         info_);
   auto done = [self = SessionPtr(this), number](const api::WriteReply& answer) {
     if (answer.status.ok()) self->history_.note_written(answer);
     if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
@@ -393,14 +380,12 @@ void Session::set_read_level(const ReadLevel& level) {
   history_.seen.note(level.after);
 }
 
-// Not from inside finish(): a task may finish its slot, and the next task the next one.
-void Session::take_turns_soon() {
-  if (std::exchange(is_turn_posted_, true)) return;
-  context_.loop.post([self = SessionPtr(this)] {
-    for (size_t taken = 0; taken < kTurnsAtOnce && self->replies_.is_turn_due(); ++taken) self->replies_.take_turn();
-    self->is_turn_posted_ = false;
-    if (self->replies_.is_turn_due()) self->take_turns_soon();
-  });
+void Session::in_turn(Wait why, absl::AnyInvocable<void(PendingReply)> task, ReplyQueue::AtClose at_close) {
+  PendingReply reply = defer(why);
+  const uint64_t slot = reply.slot();
+  if (replies_.has_turn(slot)) return task(std::move(reply));
+  replies_.await_turn(
+      slot, [reply = std::move(reply), task = std::move(task)](uint64_t) mutable { task(std::move(reply)); }, at_close);
 }
 
 void Session::watch_for_hangup(bool on) {
@@ -429,13 +414,15 @@ void Session::finish(uint64_t number) {
   replies_.flush();
   if (closing_ && replies_.empty()) return replies_.stream().close_after_flush();
   if (reads_.has_postponed()) reads_.repeat_postponed();
-  if (replies_.is_turn_due()) take_turns_soon();
+  if (replies_.is_turn_due()) replies_.take_turns_soon(SessionPtr(this));
   if (!is_held_back()) return;
   if (replies_.is_full() || (replies_.size() <= kPendingResume && write_bytes_ <= kWriteBytesMax / 2)) go_on();
 }
 
 void Session::hold_back(Wait why) {
   held_back_ = why;
+  held_since_ = context_.loop.now();
+  context_.stats.usage.began_to_wait(why);
   replies_.stream().pause_reading();
 }
 
@@ -445,7 +432,7 @@ void Session::go_on() {
   if (pauses_ != 0 || mixed_.holds_back() || (held_back_ == Wait::kEarlierMessages && order_.has_messages())) return;
   const bool follows = held_back_ == Wait::kEarlierWrites || held_back_ == Wait::kEarlierReads;
   if (follows && mixed_.wait_of(current_.command, current_.touch) != Wait::kNone) return;
-  held_back_ = Wait::kNone;
+  context_.stats.usage.waited(std::exchange(held_back_, Wait::kNone), context_.loop.now() - held_since_);
   backlog_.empty() ? replies_.stream().resume_reading() : take_backlog_soon();
 }
 
@@ -504,7 +491,7 @@ void Session::send_program(api::WriteRequest request, const ProgramTraits& trait
         },
         ReplyQueue::AtClose::kRuns);
   };
-  if (current_.form != Form::kInRound) return kv().write(with_settings(request), std::move(answered));
+  if (current_.form != Form::kInRound) return kv().write(settings_.applied_to(request, info_), std::move(answered));
   mixed_.add_whole(number, request, traits.may_use_other_keys, std::move(answered));
 }
 

@@ -19,6 +19,7 @@
 #include "server/resp/call_link.h"
 #include "server/resp/command.h"
 #include "server/resp/parser.h"
+#include "server/resp/pending_reply.h"
 #include "server/resp/pipeline/backlog.h"
 #include "server/resp/pipeline/mixed_pipeline.h"
 #include "server/resp/preparation.h"
@@ -68,9 +69,6 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
     const uint64_t slot = open_slot();
     complete(slot, std::forward<Write>(write));
   }
-  void reply_ok() {
-    reply([](Reply& out) { out.ok(); });
-  }
   void answer(absl::FunctionRef<void(commands::Reply&)> write) override { reply(write); }
   std::string_view keyspace_name() const override { return info_.keyspace; }
   WallMillis wall_now() const override { return context_.loop.wall_now(); }
@@ -81,27 +79,22 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void write(std::span<const api::Command> commands, WriteFormatter format, int64_t extra = 0,
              bool all_or_nothing = false) override;
   void read(api::ReadRequest request, ReadFormatter format, int64_t extra = 0) override;
-  // Reserves the place of the current request's reply; complete() fills it later. Until then the request counts as
-  // under way, with the effect of its command. The caller must keep the session alive.
+  // The current request is answered later. Unless `why` is Wait::kNone, later requests wait for that.
+  PendingReply defer(Wait why = Wait::kNone) { return {*this, why}; }
+  // The same, and calls `task` once all earlier requests are answered.
+  void in_turn(Wait why, absl::AnyInvocable<void(PendingReply)> task,
+               ReplyQueue::AtClose at_close = ReplyQueue::AtClose::kIsDropped);
+  // The two halves of a PendingReply, for requests on data. The caller must keep the session alive.
   uint64_t open_slot();
   template <typename Write>
   void complete(uint64_t slot, Write&& write) {
     replies_.write(slot, std::forward<Write>(write));
     finish(slot);
   }
-  // Opens a slot, and calls `task` with it once all earlier requests are answered.
-  void in_turn(ReplyQueue::Turn task, ReplyQueue::AtClose at_close = ReplyQueue::AtClose::kIsDropped) {
-    replies_.await_turn(open_slot(), std::move(task), at_close);
-  }
   // While requests are paused, nothing is read, and a client that leaves is not noticed. With this, input is read on.
   void watch_for_hangup(bool on);
   bool has_input_ended() const { return has_input_ended_; }
   void close_after_reply() { closing_ = true; }
-  // Lets no later request of this connection begin before as many calls of resume_requests().
-  void pause_requests() { ++pauses_; }
-  void resume_requests() { --pauses_; }
-  // Takes the requests that were held back, if nothing holds them any more. Call it if no reply follows a resume.
-  void go_on();
 
   // --- For transactions and scripts ---------------------------------------------------------------------------------
   // Begins one if there is none.
@@ -127,6 +120,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void reply_ok_after(Micros time);
   // Answers the current request, and sends the lines of MONITOR until unsubscribe_all().
   void begin_monitor();
+  // Takes the requests that were held back, if nothing holds them any more.
   void on_pause_ended();
 
   // --- For client-side caching ---------------------------------------------------------------------------------------
@@ -155,6 +149,9 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   ClientInfo describe() const;
 
  private:
+  friend class Pause;
+  friend class PendingReply;
+
   // Begins the requests that may begin, until they have `bytes_max`, and returns their size.
   size_t take_requests(std::string_view data, size_t bytes_max);
   // The ways of a request to the store.
@@ -166,16 +163,12 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   // These two are about the current request. It may begin if it need not wait.
   Form choose_form(Arguments arguments) const;
   Wait make_way();
-  api::WriteRequest with_settings(api::WriteRequest request) const;
-  void take_turns_soon();
   void take_backlog();
   void take_backlog_soon();
   // Decides whether more input is read while requests are held back.
   void read_ahead();
   // No arguments: the parser has refused the request as too large.
   void dispatch(Arguments arguments);
-  // Lets the next requests wait for another turn of the loop, if those since `began` have taken long.
-  void yield_if_long(MonoTime began);
   // Runs the handler of the current request while tracking is on.
   void run_tracked(Arguments arguments);
   // A client that has to log in first may send only small requests.
@@ -183,6 +176,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void count_waiting();
   // Stops reading input until go_on().
   void hold_back(Wait why);
+  void go_on();
   bool is_held_back() const { return held_back_ != Wait::kNone; }
   // Drops the replies that are still to come, and leaves the door.
   void end();
@@ -233,13 +227,15 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   size_t input_bytes_ = 0;  // that were not consumed yet
   Backlog backlog_;
   uint32_t pauses_ = 0;
-  Wait held_back_ = Wait::kNone;  // why the input waits
-  bool is_turn_posted_ = false;
+  Wait paused_for_ = Wait::kNone;  // by the newest Pause
+  Wait held_back_ = Wait::kNone;   // why the input waits
+  MonoTime held_since_;
   env::TimerId pause_timer_;
   env::TimerId stall_timer_;  // runs while the backlog is full
   bool watches_for_hangup_ = false;
   bool has_input_ended_ = false;
   bool closing_ = false;
+  bool is_detached_ = false;
 
   // Features
   std::unique_ptr<Transaction> transaction_;      // null: there was no WATCH or MULTI since the last one ended
@@ -254,6 +250,11 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
 };
 
 using SessionPtr = boost::intrusive_ptr<Session>;
+
+// Answers the current request at once.
+inline void reply_ok(Session& session) {
+  session.reply([](Reply& out) { out.ok(); });
+}
 
 // The services for the user of a connection. The scripts of the cluster, and the feeds, may be null.
 inline api::KvService* scripts_of(Session& session) {

@@ -199,12 +199,8 @@ Pace pace_request(Session& session, Arguments arguments) {
     context.traffic->busy_keys().note(session.keyspace().id, arguments[key], context.loop.now());
   const Micros wait = limit != nullptr ? limit->reserve(1, context.loop.now(), PacedKv::kWaitMax) : Micros(0);
   if (wait == Micros(0)) return Pace::kNow;
-  session.pause_requests();
   context.loop.call_after(api::whole_beats(context.loop.now(), std::min(wait, PacedKv::kWaitMax)),
-                          [self = SessionPtr(&session)] {
-                            self->resume_requests();
-                            if (!self->closed()) self->on_pause_ended();
-                          });
+                          [pause = Pause(session, Wait::kRate)]() mutable { pause.end(); });
   return wait > PacedKv::kWaitMax ? Pace::kAskAgain : Pace::kPaused;
 }
 
@@ -223,18 +219,16 @@ access::Client client_of(Session& session) {
 void log_in(Session& session, access::Credentials credentials, std::string_view way,
             std::function<void(Reply&)> welcome) {
   if (!session.principal().has_users()) return session.reply_error("ERR this server has no users");
-  const uint64_t number = session.open_slot();
-  session.pause_requests();
-  session.principal().log_in(std::move(credentials), client_of(session), way,
-                             [self = SessionPtr(&session), number, welcome = std::move(welcome)](const Status& status) {
-                               if (status.ok() && !self->closed()) self->context().on_user(*self);
-                               self->resume_requests();
-                               self->complete(number, [&](Reply& reply) {
-                                 if (status.ok()) return welcome(reply);
-                                 const bool is_wrong = status.code() == ErrorCode::kUnauthenticated;
-                                 is_wrong ? reply.error("WRONGPASS " + status.message()) : reply.error(status);
-                               });
-                             });
+  session.principal().log_in(
+      std::move(credentials), client_of(session), way,
+      [self = session.defer(Wait::kUsers), welcome = std::move(welcome)](const Status& status) mutable {
+        if (status.ok() && !self->closed()) self->context().on_user(*self);
+        self.finish([&](Reply& reply) {
+          if (status.ok()) return welcome(reply);
+          const bool is_wrong = status.code() == ErrorCode::kUnauthenticated;
+          is_wrong ? reply.error("WRONGPASS " + status.message()) : reply.error(status);
+        });
+      });
 }
 
 }  // namespace flux::server::resp

@@ -13,22 +13,21 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
       session.context().stats.commands.value() << 32 | (fnv1a(session.info().address) + session.info().id) % UINT32_MAX;
   auto call =
       std::make_shared<BlockingCall>(session.context().loop, row, arguments, types::Ticket{session.wall_now(), number});
-  session.pause_requests();
-  session.in_turn([this, &session, call = std::move(call), &blocking = session.command()](uint64_t slot) mutable {
+  session.in_turn(Wait::kBlockingCommand, [this, &session, call = std::move(call),
+                                           &blocking = session.command()](PendingReply pending) mutable {
     const auto check_rights = [this, &session, &blocking] {
       return session.principal().check(use_of(blocking, blocked_->words()));
     };
-    const auto done = [this, self = SessionPtr(&session), slot, &blocking](const BlockingCall::Outcome& outcome) {
+    auto done = [this, self = std::move(pending), &blocking](const BlockingCall::Outcome& outcome) mutable {
       if (self->tracking() != nullptr && !outcome.answer.empty()) {
-        self->tracking()->on_unblocked(slot, blocking, blocked_->words());
+        self->tracking()->on_unblocked(self.slot(), blocking, blocked_->words());
       }
       if (std::exchange(blocked_, nullptr)->has_waited()) ++self->context().stats.waits_ended;
       if (outcome.position.index != Index()) self->history().note_written({.position = outcome.position});
       if (outcome.is_client_gone) self->close_after_reply();
-      self->replies().at(slot).began = self->context().loop.now();  // waiting is not being slow
+      self->replies().at(self.slot()).began = self->context().loop.now();  // waiting is not being slow
       self->watch_for_hangup(false);
-      self->resume_requests();
-      self->complete(slot, [&](Reply& reply) {
+      self.finish([&](Reply& reply) {
         if (outcome.is_client_gone) return;
         if (outcome.status.message().starts_with("UNBLOCKED")) return reply.error(outcome.status.message());
         if (!outcome.status.ok()) return reply.error(outcome.status);
@@ -44,7 +43,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
                                    .durability = session.settings().durability,
                                    .check_rights = check_rights,
                                    .on_wait = [&session] { ++session.context().stats.waits_begun; },
-                                   .done = done,
+                                   .done = std::move(done),
                                    .earlier = earlier_.get()});
   });
 }

@@ -30,16 +30,11 @@ void CallLink::read_as_of(std::string_view key, std::string_view at) {
   const Status allowed = session_.principal().check({.command = acl::find_command("flux.watch"), .keys = {&key, 1}});
   if (!allowed.ok()) return session_.reply([&](Reply& reply) { reply.error(allowed); });
   SessionContext& context = session_.context();
-  const uint64_t slot = session_.open_slot();
-  session_.pause_requests();
   server::read_as_of({.loop = &context.loop, .kv = &session_.kv(), .admin = &context.admin, .feeds = context.feeds},
                      session_.keyspace(), key, std::string(at),
-                     [self = SessionPtr(&session_), slot](const Result<std::optional<PastValue>>& past) {
-                       self->resume_requests();
-                       self->complete(slot, [&](Reply& reply) {
-                         if (!past.ok()) return reply.error(past.status());
-                         *past ? reply.bulk((*past)->value) : reply.null();
-                       });
+                     [pending = session_.defer(Wait::kFeed)](const Result<std::optional<PastValue>>& past) mutable {
+                       pending.finish(past.status(),
+                                      [&](Reply& reply) { *past ? reply.bulk((*past)->value) : reply.null(); });
                      });
 }
 

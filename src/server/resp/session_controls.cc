@@ -48,17 +48,14 @@ bool Session::must_wait_for_pause(const Command* command) {
 
 void Session::on_pause_ended() {
   mixed_.send_soon();
-  if (is_held_back()) go_on();
+  if (is_held_back() && !closed()) go_on();
 }
 
 void Session::reply_ok_after(Micros time) {
-  const uint64_t slot = open_slot();
-  pause_requests();
-  sleeps_[slot] = context_.loop.call_after(time, [this, slot] {
-    const SessionPtr self(this);
+  const uint64_t slot = replies_.next();
+  sleeps_[slot] = context_.loop.call_after(time, [this, slot, pending = defer(Wait::kOperatorCommand)]() mutable {
     sleeps_.erase(slot);
-    resume_requests();
-    complete(slot, [](Reply& out) { out.ok(); });
+    pending.finish(Status());
   });
 }
 

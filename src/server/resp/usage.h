@@ -1,9 +1,11 @@
 // Counts what the clients of a RESP door do, for INFO and for the histogram of request times.
 #pragma once
 
+#include <array>
 #include <span>
 #include <vector>
 
+#include "api/wait.h"
 #include "server/request_times.h"
 #include "server/resp/command.h"
 
@@ -17,6 +19,13 @@ struct CommandUsage {
   Number errors = {};    // with those of the rejected requests
 };
 
+// How often connections have stopped to take requests for one reason, and for how long.
+template <typename Number>
+struct WaitUsage {
+  Number count = {};
+  Number micros = {};  // of those that have ended
+};
+
 // Sums over loops.
 struct UsageTotals {
   std::vector<CommandUsage<uint64_t>> commands;  // in the order of command_table(), or empty
@@ -24,6 +33,7 @@ struct UsageTotals {
   uint64_t misses = 0;
   uint64_t input_bytes = 0;
   uint64_t output_bytes = 0;
+  std::array<WaitUsage<uint64_t>, api::kWaitNames.size()> waits = {};  // by api::Wait
 };
 
 // One loop counts; any thread reads. A `command` is null if the request names none that exists.
@@ -41,6 +51,10 @@ class Usage {
     add(command, &CommandUsage<Tally>::micros, static_cast<uint64_t>(took.count()));
     if (times_ != nullptr) times_->record(took);
   }
+  void began_to_wait(api::Wait why) { waits_[static_cast<size_t>(why)].count.add(1); }
+  void waited(api::Wait why, Micros time) {
+    waits_[static_cast<size_t>(why)].micros.add(static_cast<uint64_t>(time.count()));
+  }
   void looked_up(bool found) { (found ? hits_ : misses_).add(1); }
   // Counts the items of a read, if its command names keys.
   void looked_up(const Command& command, std::span<const api::Item> items) {
@@ -56,6 +70,10 @@ class Usage {
       totals.commands[i].rejected += commands_[i].rejected.value();
       totals.commands[i].errors += commands_[i].errors.value();
     }
+    for (size_t i = 0; i < waits_.size(); ++i) {
+      totals.waits[i].count += waits_[i].count.value();
+      totals.waits[i].micros += waits_[i].micros.value();
+    }
     totals.hits += hits_.value();
     totals.misses += misses_.value();
     totals.input_bytes += input_bytes_.value();
@@ -69,6 +87,7 @@ class Usage {
 
   std::vector<CommandUsage<Tally>> commands_ = std::vector<CommandUsage<Tally>>(command_table().all().size());
   RequestTimes* times_ = nullptr;
+  std::array<WaitUsage<Tally>, api::kWaitNames.size()> waits_;
   Tally hits_;
   Tally misses_;
   Tally input_bytes_;

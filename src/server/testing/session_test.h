@@ -135,6 +135,7 @@ class SessionTest : public ::testing::Test {
   SessionTest() : session(new Session(context, std::make_unique<TestStream>(stream), 1, [] {})) {}
   ~SessionTest() override {
     if (stream.handler != nullptr) stream.handler->on_closed(dummy, Status());
+    if (session != nullptr) session->detach();
   }
   // Passes bytes from the client, after those that were held back earlier.
   void feed(std::string_view bytes) {

@@ -15,14 +15,21 @@ namespace {
 // Writes the reply from the cluster as this node knows it.
 using MapFormatter = void (*)(Reply& reply, const ClusterMap& map);
 void reply_map(Session& session, MapFormatter format) {
-  const uint64_t slot = session.open_slot();
-  session.context().admin.cluster(ConfigNum(),
-                                  [self = SessionPtr(&session), slot, format](const Result<api::ClusterView>& view) {
-                                    self->complete(slot, [&](Reply& reply) {
-                                      if (!view.ok()) return reply.error(view.status());
-                                      format(reply, cluster_map(*view));
-                                    });
-                                  });
+  session.context().admin.cluster(
+      ConfigNum(), [pending = session.defer(), format](const Result<api::ClusterView>& view) mutable {
+        pending.finish(view.status(), [&](Reply& reply) { format(reply, cluster_map(*view)); });
+      });
+}
+
+// The same with the id of this node.
+void reply_own_map(Session& session, void (*format)(Reply& reply, const ClusterMap& map, NodeId self)) {
+  api::AdminService& admin = session.context().admin;
+  admin.status([pending = session.defer(), format, &admin](const api::NodeStatus& status) mutable {
+    admin.cluster(ConfigNum(), [pending = std::move(pending), format,
+                                id = status.node_id](const Result<api::ClusterView>& view) mutable {
+      pending.finish(view.status(), [&](Reply& reply) { format(reply, cluster_map(*view), id); });
+    });
+  });
 }
 
 void endpoint(Reply& reply, const ClusterMember& member) {
@@ -94,16 +101,8 @@ void shards(Session& session, Arguments) {
 }
 
 void nodes(Session& session, Arguments) {
-  const uint64_t slot = session.open_slot();
-  api::AdminService& admin = session.context().admin;
-  admin.status([self = SessionPtr(&session), slot, &admin](const api::NodeStatus& status) {
-    admin.cluster(ConfigNum(), [self, slot, id = status.node_id](const Result<api::ClusterView>& view) {
-      self->complete(slot, [&](Reply& reply) {
-        if (!view.ok()) return reply.error(view.status());
-        reply.verbatim(cluster_nodes_text(cluster_map(*view), id));
-      });
-    });
-  });
+  reply_own_map(
+      session, [](Reply& reply, const ClusterMap& map, NodeId self) { reply.verbatim(cluster_nodes_text(map, self)); });
 }
 
 void info(Session& session, Arguments) {
@@ -111,9 +110,8 @@ void info(Session& session, Arguments) {
 }
 
 void my_id(Session& session, Arguments) {
-  const uint64_t slot = session.open_slot();
-  session.context().admin.status([self = SessionPtr(&session), slot](const api::NodeStatus& status) {
-    self->complete(slot, [&](Reply& reply) { reply.bulk(member_name(status.node_id)); });
+  session.context().admin.status([pending = session.defer()](const api::NodeStatus& status) mutable {
+    pending.finish([&](Reply& reply) { reply.bulk(member_name(status.node_id)); });
   });
 }
 
@@ -199,16 +197,9 @@ void get_keys_in_slot(Session& session, Arguments arguments) {
 
 // A shard of Redis Cluster is a master with its replicas, so it goes by the name of its master.
 void my_shard_id(Session& session, Arguments) {
-  api::AdminService& admin = session.context().admin;
-  admin.status([self = SessionPtr(&session), slot = session.open_slot(), &admin](const api::NodeStatus& status) {
-    admin.cluster(ConfigNum(), [self, slot, id = status.node_id](const Result<api::ClusterView>& view) {
-      self->complete(slot, [&](Reply& reply) {
-        if (!view.ok()) return reply.error(view.status());
-        const ClusterMap map = cluster_map(*view);
-        const ClusterMember* const member = map.find(id);
-        reply.bulk(member_name(member != nullptr && member->master != kNobody ? member->master : id));
-      });
-    });
+  reply_own_map(session, [](Reply& reply, const ClusterMap& map, NodeId self) {
+    const ClusterMember* const member = map.find(self);
+    reply.bulk(member_name(member != nullptr && member->master != kNobody ? member->master : self));
   });
 }
 
@@ -226,13 +217,10 @@ void write_replicas(Reply& reply, const ClusterMap& map, const std::string& name
 }
 
 void replicas_of(Session& session, Arguments names) {
-  session.context().admin.cluster(
-      ConfigNum(), [self = SessionPtr(&session), slot = session.open_slot(),
-                    name = std::string(shown(names[0]))](const Result<api::ClusterView>& view) {
-        self->complete(slot, [&](Reply& reply) {
-          view.ok() ? write_replicas(reply, cluster_map(*view), name) : reply.error(view.status());
-        });
-      });
+  session.context().admin.cluster(ConfigNum(), [pending = session.defer(), name = std::string(shown(names[0]))](
+                                                   const Result<api::ClusterView>& view) mutable {
+    pending.finish(view.status(), [&](Reply& reply) { write_replicas(reply, cluster_map(*view), name); });
+  });
 }
 
 // These libraries ask every server for its slots, and use it as a Redis Cluster if it answers. Then they refuse keys of

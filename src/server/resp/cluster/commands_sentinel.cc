@@ -42,9 +42,8 @@ void write_master(Reply& reply, const std::string& name, const SentinelView& vie
 // Answers the current request as `write` does. Its view always has a master. Later requests wait.
 void answer_as_sentinel(Session& session, void (*write)(Reply&, const std::string& name, const SentinelView&)) {
   Sentinel& sentinel = *session.context().sentinel;
-  session.pause_requests();
-  sentinel.ask(session.context().loop, [self = SessionPtr(&session), slot = session.open_slot(), write,
-                                        name = sentinel.name()](SentinelView view) {
+  sentinel.ask(session.context().loop, [self = session.defer(Wait::kOtherNodes), write,
+                                        name = sentinel.name()](SentinelView view) mutable {
     // Without an advertised address, the best one is that which has worked for this client.
     const Result<env::Address> reached = env::Address::parse(self->info().local_address);
     if (!view.self && reached.ok())
@@ -55,8 +54,7 @@ void answer_as_sentinel(Session& session, void (*write)(Reply&, const std::strin
       std::erase_if(view.others, [](const SentinelView::Node& node) { return !node.sentinel_address; });
       for (SentinelView::Node& node : view.others) node.address = *node.sentinel_address;
     }
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { view.master ? write(reply, name, view) : reply.error(reached.status()); });
+    self.finish([&](Reply& reply) { view.master ? write(reply, name, view) : reply.error(reached.status()); });
   });
 }
 

@@ -40,13 +40,12 @@ void send_call(Session& session, Arguments arguments, const Args* args, decltype
   const bool wants_documents = search != nullptr && search->wants_documents;
   // Later requests must find the index, or its keys gone.
   const bool pauses = std::holds_alternative<CreateIndex>(what) || std::holds_alternative<DropIndex>(what);
-  if (pauses) session.pause_requests();
-  auto done = [self = SessionPtr(&session), slot = session.open_slot(), format, wants_documents,
-               pauses](Result<IndexAnswer> answer) {
+  auto done = [pending = session.defer(pauses ? Wait::kIndex : Wait::kNone), format,
+               wants_documents](Result<IndexAnswer> answer) mutable {
     // The connection goes on with its next requests, which it must not do inside this one.
-    self->context().loop.post([self, slot, format, wants_documents, pauses, answer = std::move(answer)] {
-      if (pauses) self->resume_requests();
-      self->complete(slot, [&](Reply& reply) {
+    env::Loop& loop = pending->context().loop;
+    loop.post([pending = std::move(pending), format, wants_documents, answer = std::move(answer)]() mutable {
+      pending.finish([&](Reply& reply) {
         const std::string& why = answer.ok() ? "" : answer.status().message();
         if (why == kIndexExists || why == kUnknownIndex) return reply.error(why);
         answer.ok() ? format(reply, *answer, wants_documents) : reply.error(answer.status());

@@ -43,17 +43,13 @@ void acl_deluser(Session& session, Arguments arguments) {
   if (std::find(names.begin(), names.end(), api::kDefaultUser) != names.end()) {
     return session.reply_error("ERR The 'default' user cannot be removed");
   }
-  const uint64_t slot = session.open_slot();
-  session.pause_requests();
   session.context().access->remove_users(
       session.context().loop, session.context().admin, client_of(session), std::move(names),
-      [self = SessionPtr(&session), slot](const Result<size_t>& removed) {
-        after_catalog_write(*self, removed.status(), [self, slot, removed](const Status& status) {
-          self->resume_requests();
-          self->complete(slot, [&](Reply& reply) {
-            status.ok() ? reply.integer(static_cast<int64_t>(*removed)) : reply.error(status);
-          });
-        });
+      [&session, pending = session.defer(Wait::kUsers)](const Result<size_t>& removed) mutable {
+        after_catalog_write(
+            session, removed.status(), [pending = std::move(pending), removed](const Status& status) mutable {
+              pending.finish(status, [&](Reply& reply) { reply.integer(static_cast<int64_t>(*removed)); });
+            });
       });
 }
 
@@ -156,15 +152,12 @@ void acl_setuser(Session& session, Arguments arguments) {
   if (!acl::is_user_name(arguments[0])) {
     return session.reply_error("ERR Usernames can't contain spaces or null characters");
   }
-  const uint64_t slot = session.open_slot();
-  session.pause_requests();
   session.context().access->change_user(
       session.context().loop, session.context().admin, client_of(session), std::string(arguments[0]),
-      {arguments.begin() + 1, arguments.end()}, [self = SessionPtr(&session), slot](const Status& changed) {
-        after_catalog_write(*self, changed, [self, slot](const Status& status) {
-          self->resume_requests();
-          self->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
-        });
+      {arguments.begin() + 1, arguments.end()},
+      [&session, pending = session.defer(Wait::kUsers)](const Status& changed) mutable {
+        after_catalog_write(session, changed,
+                            [pending = std::move(pending)](const Status& status) mutable { pending.finish(status); });
       });
 }
 

@@ -14,47 +14,42 @@ namespace {
 
 constexpr Millis kClientPauseMax = std::chrono::hours(24 * 365);
 
-// Carries out the call, and lets `go_on` answer in the slot. Later requests wait until it resumes them.
-void call_and_answer(const SessionPtr& session, uint64_t slot, ClientCall call,
-                     absl::AnyInvocable<void(const ClientReport&)> go_on) {
-  call_clients(*session, std::move(call),
-               [session, slot, go_on = std::move(go_on)](const Result<ClientReport>& report) mutable {
-                 if (report.ok()) return go_on(*report);
-                 session->resume_requests();
-                 session->complete(slot, [&](Reply& reply) { reply.error(report.status()); });
+// Carries out the call, and lets `go_on` answer unless it has failed.
+void call_and_answer(PendingReply pending, ClientCall call,
+                     absl::AnyInvocable<void(PendingReply, const ClientReport&)> go_on) {
+  Session& session = *pending;
+  call_clients(session, std::move(call),
+               [pending = std::move(pending), go_on = std::move(go_on)](const Result<ClientReport>& report) mutable {
+                 report.ok() ? go_on(std::move(pending), *report) : pending.finish(report.status());
                });
 }
 
 void client_list(Session& session, Arguments options) {
   const Result<ClientFilter> filter = ClientFilter::parse(options, session.info().id, false);
   if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
-  session.pause_requests();
-  const SessionPtr self(&session);
-  const uint64_t slot = session.open_slot();
-  call_and_answer(self, slot, {.ids = filter->ids()}, [self, slot, filter = *filter](const ClientReport& report) {
+  auto answer = [filter = *filter](PendingReply pending, const ClientReport& report) {
     std::string lines;
     for (const auto& [id, line] : report.lines) {
       if (filter.matches(line)) lines.append(line).append("\n");
     }
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { reply.verbatim(lines); });
-  });
+    pending.finish([&](Reply& reply) { reply.verbatim(lines); });
+  };
+  call_and_answer(session.defer(Wait::kOtherNodes), {.ids = filter->ids()}, std::move(answer));
 }
 
 // Closes the connections, and answers with their number. The session itself gets its reply first.
-void close_and_answer(const SessionPtr& self, uint64_t slot, std::vector<uint64_t> ids, bool is_old_form) {
+void close_and_answer(PendingReply self, std::vector<uint64_t> ids, bool is_old_form) {
   const size_t own = std::erase(ids, self->info().id);
-  auto answer = [self, slot, own, is_old_form](const ClientReport& closed) {
+  auto answer = [own, is_old_form](PendingReply pending, const ClientReport& closed) {
     const size_t count = own + closed.lines.size();
-    if (own != 0) self->close_after_reply();
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) {
+    if (own != 0) pending->close_after_reply();
+    pending.finish([&](Reply& reply) {
       if (!is_old_form) return reply.integer(static_cast<int64_t>(count));
       count != 0 ? reply.ok() : reply.error("ERR No such client");
     });
   };
-  if (ids.empty() || self->closed()) return answer({});
-  call_and_answer(self, slot, {.action = ClientCall::Action::kClose, .ids = std::move(ids)}, std::move(answer));
+  if (ids.empty() || self->closed()) return answer(std::move(self), {});
+  call_and_answer(std::move(self), {.action = ClientCall::Action::kClose, .ids = std::move(ids)}, std::move(answer));
 }
 
 void client_kill(Session& session, Arguments options) {
@@ -63,16 +58,13 @@ void client_kill(Session& session, Arguments options) {
   const Result<ClientFilter> filter =
       ClientFilter::parse(is_old_form ? Arguments(by_address) : options, session.info().id, !is_old_form);
   if (!filter.ok()) return session.reply_error("ERR " + filter.status().message());
-  session.pause_requests();
-  const SessionPtr self(&session);
-  const uint64_t slot = session.open_slot();
-  call_and_answer(self, slot, {.ids = filter->ids()},
-                  [self, slot, is_old_form, filter = *filter](const ClientReport& report) {
+  call_and_answer(session.defer(Wait::kOtherNodes), {.ids = filter->ids()},
+                  [is_old_form, filter = *filter](PendingReply pending, const ClientReport& report) {
                     std::vector<uint64_t> ids;
                     for (const auto& [id, line] : report.lines) {
                       if (filter.matches(line)) ids.push_back(id);
                     }
-                    close_and_answer(self, slot, std::move(ids), is_old_form);
+                    close_and_answer(std::move(pending), std::move(ids), is_old_form);
                   });
 }
 
@@ -80,14 +72,14 @@ void client_scope(Session& session, Arguments options) {
   const bool is_node = equals_ignoring_case(options[0], "node");
   if (!is_node && !equals_ignoring_case(options[0], "cluster")) return session.reply_error(kSyntaxError);
   session.settings().covers_only_node = is_node;
-  session.reply_ok();
+  reply_ok(session);
 }
 
 // Other capabilities are ignored, as in Valkey.
 void client_capa(Session& session, Arguments options) {
   const auto is_redirect = [](std::string_view word) { return equals_ignoring_case(word, "redirect"); };
   if (std::ranges::any_of(options, is_redirect)) session.info().takes_redirections = true;
-  session.reply_ok();
+  reply_ok(session);
 }
 
 void client_pause(Session& session, Arguments options) {
@@ -102,16 +94,14 @@ void client_pause(Session& session, Arguments options) {
             only_writes ? "writes" : "requests", *millis);
   SessionContext& context = session.context();
   context.controls.pause.extend(only_writes, context.loop.now() + std::min(Millis(*millis), kClientPauseMax));
-  session.reply_ok();
+  reply_ok(session);
 }
 
 void client_unpause(Session& session, Arguments) {
   session.context().controls.pause.end();
   session.context().door.visit_sessions(
       session.context().loop, [](Session& each) { each.on_pause_ended(); },
-      [self = SessionPtr(&session), slot = session.open_slot()] {
-        self->complete(slot, [](Reply& reply) { reply.ok(); });
-      });
+      [pending = session.defer()]() mutable { pending.finish(Status()); });
 }
 
 void client_reply(Session& session, Arguments options) {
@@ -119,7 +109,7 @@ void client_reply(Session& session, Arguments options) {
   if (mode != "on" && mode != "off" && mode != "skip") return session.reply_error(kSyntaxError);
   uint64_t& muted = session.settings().muted_requests;
   muted = mode == "on" ? 0 : std::max<uint64_t>(muted, mode == "off" ? UINT64_MAX : 2);
-  session.reply_ok();
+  reply_ok(session);
 }
 
 void client_id(Session& session, Arguments) {
@@ -140,7 +130,7 @@ void client_setname(Session& session, Arguments options) {
   if (!printable_word(options[0]))
     return session.reply_error("ERR Client names cannot contain spaces, newlines or special characters.");
   session.info().name = options[0].substr(0, kClientNameBytesMax);
-  session.reply_ok();
+  reply_ok(session);
 }
 
 // CLIENT SETINFO and its two fields in CLIENT LIST are those of Redis 7.2.
@@ -151,7 +141,7 @@ void client_setinfo(Session& session, Arguments options) {
   if (printable_word(options[1])) {
     ClientInfo& info = session.info();
     (equals_ignoring_case(options[0], "lib-name") ? info.library_name : info.library_version) = options[1];
-    return session.reply_ok();
+    return reply_ok(session);
   }
   session.reply_error(fmt::format("ERR {} cannot contain spaces, newlines or special characters.", lower(options[0])));
 }
@@ -160,14 +150,14 @@ void client_consistency(Session& session, Arguments options) {
   const Result<ReadLevel> level = options[0] == "default" ? ReadLevel() : ReadLevel::parse(options[0]);
   if (!level.ok()) return session.reply_error("ERR " + level.status().message() + ", or default");
   session.set_read_level(*level);
-  session.reply_ok();
+  reply_ok(session);
 }
 
 void client_durability(Session& session, Arguments options) {
   const std::optional<ReplicationMode> durability = parse_replication_mode(lower(shown(options[0])));
   if (!durability) return session.reply_error("ERR the durability is none of async, semi and full");
   session.settings().durability = *durability;
-  session.reply_ok();
+  reply_ok(session);
 }
 
 void client_cross_group(Session& session, Arguments options) {
@@ -176,20 +166,16 @@ void client_cross_group(Session& session, Arguments options) {
   if (level == std::end(kLevels))
     return session.reply_error("ERR the level is none of default, split, atomic and ordered");
   // The requests under way were sent by the old level.
-  session.pause_requests();
-  session.in_turn([&session, chosen = static_cast<api::CrossGroup>(level - kLevels)](uint64_t slot) {
-    session.settings().set_cross_group(chosen, session.context());
-    session.resume_requests();
-    session.complete(slot, [](Reply& reply) { reply.ok(); });
+  session.in_turn(Wait::kSettings, [chosen = static_cast<api::CrossGroup>(level - kLevels)](PendingReply pending) {
+    pending->settings().set_cross_group(chosen, pending->context());
+    pending.finish(Status());
   });
 }
 
 // Answers when the earlier requests of a pipeline have their answers, and before a later one begins.
 void reply_in_turn(Session& session, void (*write)(Session&, Reply&)) {
-  session.pause_requests();
-  session.in_turn([&session, write](uint64_t slot) {
-    session.resume_requests();
-    session.complete(slot, [&](Reply& reply) { write(session, reply); });
+  session.in_turn(Wait::kSettings, [&session, write](PendingReply pending) {
+    pending.finish([&](Reply& reply) { write(session, reply); });
   });
 }
 
@@ -211,7 +197,7 @@ void client_served(Session& session, Arguments) {
 
 void client_ignored_switch(Session& session, Arguments options) {
   const bool is_valid = equals_ignoring_case(options[0], "on") || equals_ignoring_case(options[0], "off");
-  is_valid ? session.reply_ok() : session.reply_error(kSyntaxError);
+  is_valid ? reply_ok(session) : session.reply_error(kSyntaxError);
 }
 
 void client_unblock(Session& session, Arguments words) {
@@ -221,14 +207,10 @@ void client_unblock(Session& session, Arguments words) {
   }
   const std::optional<int64_t> id = parse_integer(words[0]);
   if (!id) return session.reply_error(kNotInteger);
-  session.pause_requests();
-  const SessionPtr self(&session);
-  const uint64_t slot = session.open_slot();
   const auto action = with_error ? ClientCall::Action::kUnblockWithError : ClientCall::Action::kUnblock;
-  call_and_answer(self, slot, {.action = action, .ids = {static_cast<uint64_t>(*id)}},
-                  [self, slot](const ClientReport& report) {
-                    self->resume_requests();
-                    self->complete(slot, [&](Reply& reply) { reply.integer(report.lines.empty() ? 0 : 1); });
+  call_and_answer(session.defer(Wait::kOtherNodes), {.action = action, .ids = {static_cast<uint64_t>(*id)}},
+                  [](PendingReply pending, const ClientReport& report) {
+                    pending.finish([&](Reply& reply) { reply.integer(report.lines.empty() ? 0 : 1); });
                   });
 }
 

@@ -34,13 +34,12 @@ void write_memory_advice(Reply& reply, const api::NodeStatus& status) {
 
 template <void (*write)(Reply&, const api::NodeStatus&)>
 void describe_memory(Session& session, Arguments) {
-  session.context().admin.status(
-      [self = SessionPtr(&session), slot = session.open_slot()](const api::NodeStatus& status) {
-        self->complete(slot, [&](Reply& reply) { write(reply, status); });
-      });
+  session.context().admin.status([pending = session.defer()](const api::NodeStatus& status) mutable {
+    pending.finish([&](Reply& reply) { write(reply, status); });
+  });
 }
 
-void memory_purge(Session& session, Arguments) { session.reply_ok(); }
+void memory_purge(Session& session, Arguments) { reply_ok(session); }
 
 void memory_malloc_stats(Session& session, Arguments) {
   session.reply([](Reply& reply) { reply.verbatim("Stats not supported for the current allocator"); });

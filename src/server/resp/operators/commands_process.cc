@@ -32,12 +32,8 @@ void save_snapshots(SessionContext& context, api::AdminDone done) {
 // Answers the current request after the snapshots: with an error, or as `write` does.
 void save_and_reply(Session& session, std::function<void(Reply&)> write) {
   if (!reserve_save(session)) return;
-  session.pause_requests();
-  save_snapshots(session.context(), [self = SessionPtr(&session), slot = session.open_slot(),
-                                     write = std::move(write)](const Status& status) {
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { status.ok() ? write(reply) : reply.error(status); });
-  });
+  save_snapshots(session.context(), [pending = session.defer(Wait::kOperatorCommand), write = std::move(write)](
+                                        const Status& status) mutable { pending.finish(status, write); });
 }
 
 void debug_sleep(Session& session, Arguments options) {

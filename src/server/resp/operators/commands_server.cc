@@ -278,28 +278,23 @@ void write_settings(Reply& reply, const SettingValues& settings) {
 // Nodes publish the events of keys, so a gateway passes that setting on. Later requests wait for the answer.
 void relay_config(Session& session, std::vector<std::string_view> words,
                   absl::AnyInvocable<void(Reply&, const Result<std::string_view>&)> write) {
-  session.pause_requests();
   relay_of(session)->send({.subscriber = 0, .words = std::move(words)},
-                          [self = SessionPtr(&session), slot = session.open_slot(),
+                          [pending = session.defer(Wait::kSettings),
                            write = std::move(write)](const Result<std::string_view>& answer) mutable {
-                            self->resume_requests();
-                            self->complete(slot, [&](Reply& reply) { write(reply, answer); });
+                            pending.finish([&](Reply& reply) { write(reply, answer); });
                           });
 }
 
-// Adds the setting of events if a gateway must ask a node for it, and answers. REQUIRES: requests are paused.
-void finish_config_get(const SessionPtr& session, uint64_t slot, SettingValues found,
-                       std::optional<std::string> events_name) {
-  if (!events_name || session->closed()) {
-    session->resume_requests();
-    return session->complete(slot, [&](Reply& reply) { write_settings(reply, found); });
-  }
-  relay_of(*session)->send({.subscriber = 0, .words = {"config", "get", kEventsSetting}},
-                           [session, slot, found = std::move(found),
-                            name = std::move(*events_name)](const Result<std::string_view>& letters) mutable {
-                             if (letters.ok()) found.emplace_back(name, *letters);
-                             finish_config_get(session, slot, std::move(found), std::nullopt);
-                           });
+// Adds the setting of events if a gateway must ask a node for it, and answers.
+void finish_config_get(PendingReply pending, SettingValues found, std::optional<std::string> events_name) {
+  if (!events_name || pending->closed()) return pending.finish([&](Reply& reply) { write_settings(reply, found); });
+  RelayLink& node = *relay_of(*pending);
+  node.send({.subscriber = 0, .words = {"config", "get", kEventsSetting}},
+            [pending = std::move(pending), found = std::move(found),
+             name = std::move(*events_name)](const Result<std::string_view>& letters) mutable {
+              if (letters.ok()) found.emplace_back(name, *letters);
+              finish_config_get(std::move(pending), std::move(found), std::nullopt);
+            });
 }
 
 void config_get(Session& session, Arguments patterns) {
@@ -313,14 +308,13 @@ void config_get(Session& session, Arguments patterns) {
   }
   std::optional<std::string> events_name = is_gateway ? wanted_as(patterns, kEventsSetting) : std::nullopt;
   std::optional<std::string> policy_name = has_policy ? wanted_as(patterns, kEvictionSetting) : std::nullopt;
-  session.pause_requests();
-  const uint64_t slot = session.open_slot();
-  if (!policy_name) return finish_config_get(&session, slot, std::move(found), std::move(events_name));
+  PendingReply pending = session.defer(Wait::kSettings);
+  if (!policy_name) return finish_config_get(std::move(pending), std::move(found), std::move(events_name));
   get_eviction_policy(session, "config",
-                      [self = SessionPtr(&session), slot, found = std::move(found), name = std::move(*policy_name),
+                      [pending = std::move(pending), found = std::move(found), name = std::move(*policy_name),
                        events_name = std::move(events_name)](const Result<std::string_view>& policy) mutable {
                         if (policy.ok()) found.emplace_back(name, *policy);
-                        finish_config_get(self, slot, std::move(found), std::move(events_name));
+                        finish_config_get(std::move(pending), std::move(found), std::move(events_name));
                       });
 }
 
@@ -378,73 +372,67 @@ void config_set(Session& session, Arguments pairs) {
     sets_events = sets_events || it->name == kEventsSetting;
   }
   // Only the policy can still fail, so it goes first.
-  session.pause_requests();
-  auto finish = [self = SessionPtr(&session), slot = session.open_slot(), changes, sets_events](const Status& status) {
+  auto finish = [&session, pending = session.defer(Wait::kSettings), changes,
+                 sets_events](const Status& status) mutable {
     for (const std::function<void()>& change : changes) {
       if (status.ok()) change();
     }
-    const auto answer = [self, slot, status] {
-      self->resume_requests();
-      self->complete(slot, [&](Reply& reply) {
-        if (status.code() == ErrorCode::kUnsupported)
-          return reply.error(set_failed(kEvictionSetting, status.message()));
-        status.ok() ? reply.ok() : reply.error(status);
-      });
-    };
-    sets_events&& status.ok() ? when_known_everywhere(*self, answer) : answer();
+    if (status.code() == ErrorCode::kUnsupported)
+      return pending.finish([&](Reply& reply) { reply.error(set_failed(kEvictionSetting, status.message())); });
+    if (!sets_events || !status.ok()) return pending.finish(status);
+    when_known_everywhere(session, [pending = std::move(pending)]() mutable { pending.finish(Status()); });
   };
   policy ? set_eviction_policy(session, *policy, std::move(finish)) : finish({});
 }
 
-void store_settings(const SessionPtr& session, uint64_t slot, std::vector<api::SetSetting> left, const Status& status) {
-  if (left.empty() || !status.ok()) {
-    session->resume_requests();
-    return session->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
-  }
+void store_settings(PendingReply pending, std::vector<api::SetSetting> left, const Status& status) {
+  if (left.empty() || !status.ok()) return pending.finish(status);
   api::ClusterChange change{.request = std::move(left.back()), .expected = {}};
   left.pop_back();
-  session->context().admin.change_cluster(std::move(change), [session, slot, left](const api::ClusterReply& reply) {
-    store_settings(session, slot, left, reply.status);
+  api::AdminService& admin = pending->context().admin;
+  admin.change_cluster(std::move(change), [pending = std::move(pending), left](const api::ClusterReply& reply) mutable {
+    store_settings(std::move(pending), left, reply.status);
   });
 }
 
 void config_rewrite(Session& session, Arguments) {
-  session.pause_requests();
-  store_settings(&session, session.open_slot(), session.context().controls.process.changed_settings(), {});
+  store_settings(session.defer(Wait::kSettings), session.context().controls.process.changed_settings(), {});
 }
 
 void config_resetstat(Session& session, Arguments) {
   session.context().controls.errors.clear();
   session.context().controls.stats_origin.set(session.context().door.stats());
-  session.reply_ok();
+  reply_ok(session);
 }
 
 void module_list(Session& session, Arguments) {
   session.reply([](Reply& reply) { reply.array(0); });
 }
 
-void answer_info(const SessionPtr& self, uint64_t slot, const std::vector<std::string>& wanted, std::string policy) {
-  auto answer = [self, slot, wanted, policy = std::move(policy)](api::ExpiryCounts counts) {
-    self->context().admin.status([=, expiries = std::move(counts)](const api::NodeStatus& status) {
-      const std::string text = info_text({.context = self->context(),
+void answer_info(PendingReply pending, const std::vector<std::string>& wanted, std::string policy) {
+  Session& session = *pending;
+  auto answer = [&session, pending = std::move(pending), wanted,
+                 policy = std::move(policy)](api::ExpiryCounts counts) mutable {
+    session.context().admin.status([&session, pending = std::move(pending), wanted, policy,
+                                    expiries = std::move(counts)](const api::NodeStatus& status) mutable {
+      const std::string text = info_text({.context = session.context(),
                                           .status = status,
                                           .expiries = expiries,
                                           .eviction_policy = policy,
-                                          .mode = mode_for(*self),
+                                          .mode = mode_for(session),
                                           .text = {}},
                                          wanted);
-      self->complete(slot, [&](Reply& reply) { reply.verbatim(text); });
+      pending.finish([&](Reply& reply) { reply.verbatim(text); });
     });
   };
   const bool needs_expiries = is_section_wanted(wanted, "stats") || is_section_wanted(wanted, "keyspace");
-  needs_expiries ? self->context().admin.count_expiries(std::move(answer)) : answer({});
+  needs_expiries ? session.context().admin.count_expiries(std::move(answer)) : answer({});
 }
 
 void reply_from_status(Session& session, void (*write)(Reply&, const api::NodeStatus&)) {
-  session.context().admin.status(
-      [self = SessionPtr(&session), slot = session.open_slot(), write](const api::NodeStatus& status) {
-        self->complete(slot, [&](Reply& reply) { write(reply, status); });
-      });
+  session.context().admin.status([pending = session.defer(), write](const api::NodeStatus& status) mutable {
+    pending.finish([&](Reply& reply) { write(reply, status); });
+  });
 }
 
 // Scripts ask INFO for the version, to choose their commands.
@@ -457,9 +445,8 @@ void info_in_script(Call& call, Arguments) {
 static void cmd_info(Session& session, Arguments arguments) {
   std::vector<std::string> wanted;
   for (const std::string_view name : arguments.subspan(1)) wanted.push_back(lower(name));
-  auto go_on = [self = SessionPtr(&session), slot = session.open_slot(),
-                wanted](const Result<std::string_view>& policy) {
-    answer_info(self, slot, wanted, policy.ok() ? std::string(*policy) : "unknown");
+  auto go_on = [pending = session.defer(), wanted](const Result<std::string_view>& policy) mutable {
+    answer_info(std::move(pending), wanted, policy.ok() ? std::string(*policy) : "unknown");
   };
   is_section_wanted(wanted, "memory") ? get_eviction_policy(session, "info", std::move(go_on))
                                       : go_on(std::string_view());

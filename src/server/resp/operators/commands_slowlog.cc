@@ -45,7 +45,7 @@ void slowlog_len(Session& session, Arguments) {
 
 void slowlog_reset(Session& session, Arguments) {
   if (api::RequestLog* const log = session.context().requests) log->forget_slow();
-  session.reply_ok();
+  reply_ok(session);
 }
 
 // COMMANDLOG has the slow log, and two logs of large requests and replies, which stay empty here.

@@ -286,11 +286,8 @@ bool MixedPipeline::is_worth_links(const Round& round) {
 }
 
 api::WriteRequest MixedPipeline::request_of(const Queued& write, Commands commands) const {
-  api::WriteRequest request{.commands = commands,
-                            .keyspace = parts_.settings.keyspace,
-                            .lane = parts_.client.lane(),
-                            .durability = parts_.settings.durability,
-                            .cross_group = parts_.settings.cross_group};
+  api::WriteRequest request =
+      parts_.settings.applied_to({.commands = commands, .keyspace = parts_.settings.keyspace}, parts_.client);
   if (write.whole == nullptr) return request;
   request.keyspace = write.whole->keyspace;
   request.all_or_nothing = write.whole->all_or_nothing;

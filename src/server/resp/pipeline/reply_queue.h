@@ -106,6 +106,17 @@ class ReplyQueue {
   bool awaits_turn(uint64_t number) const { return turns_.contains(number); }
   bool has_turns() const { return !turns_.empty(); }
   bool is_turn_due() { return has_turns() && has_turn(turns_.begin()->first); }
+  // Not at once: a task may finish its slot, and the next task the next one. `owner` keeps the queue alive.
+  template <typename Owner>
+  void take_turns_soon(Owner owner) {
+    constexpr size_t kTurnsAtOnce = 64;
+    if (std::exchange(is_turn_posted_, true)) return;
+    context_.loop.post([this, owner = std::move(owner)] {
+      for (size_t taken = 0; taken < kTurnsAtOnce && is_turn_due(); ++taken) take_turn();
+      is_turn_posted_ = false;
+      if (is_turn_due()) take_turns_soon(owner);
+    });
+  }
   // REQUIRES: is_turn_due(), or the queue is closed.
   void take_turn() {
     auto turn = turns_.extract(turns_.begin());
@@ -186,7 +197,8 @@ class ReplyQueue {
   std::map<uint64_t, std::unique_ptr<PiecewiseReply>> in_pieces_;  // by slot
   uint64_t answered_ = 0;                                          // see has_turn()
   std::map<uint64_t, std::pair<Turn, AtClose>> turns_;             // by slot
-  std::map<uint64_t, access::AuditLine> audits_;                   // by slot
+  bool is_turn_posted_ = false;
+  std::map<uint64_t, access::AuditLine> audits_;  // by slot
   env::TimerId flush_timer_;
   bool is_writing_in_pieces_ = false;
   size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies

@@ -24,10 +24,11 @@ void confirm(Reply& reply, std::string_view word, const std::string_view* name, 
 }
 
 // Sends confirmations, even under CLIENT REPLY OFF, once a PUBLISH at any node counts as they say.
-void confirm_when_known(Session& session, uint64_t slot, std::string confirmations) {
-  session.replies().at(slot).is_muted = false;
-  when_known_everywhere(session, [self = SessionPtr(&session), slot, confirmations = std::move(confirmations)] {
-    self->complete(slot, [&](Reply& reply) { reply.encoded(confirmations); });
+void confirm_when_known(PendingReply pending, std::string confirmations) {
+  Session& session = *pending;
+  session.replies().at(pending.slot()).is_muted = false;
+  when_known_everywhere(session, [pending = std::move(pending), confirmations = std::move(confirmations)]() mutable {
+    pending.finish([&](Reply& reply) { reply.encoded(confirmations); });
   });
 }
 
@@ -49,20 +50,19 @@ void subscribe(Session& session, Arguments arguments) {
     confirm(confirmed, session.command().name, &name, own.reported_count(kind));
     has_events = has_events || session.context().key_events.concerns(kind, name);
   }
-  const uint64_t slot = session.open_slot();
-  own.follow(slot);
   const bool is_relayed = relay_of(session) != nullptr;
-  if (!has_events && !is_relayed) return confirm_when_known(session, slot, std::move(confirmations));
   // The client may change a key or publish next, and expects the message.
-  session.pause_requests();
-  auto done = [self = SessionPtr(&session), slot, added = std::move(added),
+  PendingReply pending = session.defer(has_events ? Wait::kFeed : is_relayed ? Wait::kOtherNodes : Wait::kNone);
+  own.follow(pending.slot());
+  if (!has_events && !is_relayed) return confirm_when_known(std::move(pending), std::move(confirmations));
+  auto done = [pending = std::move(pending), added = std::move(added),
                confirmations = std::move(confirmations)](const Status& status) mutable {
     for (const std::string& each : added) {
-      if (!status.ok()) self->subscriptions().remove(kind, each);
+      if (!status.ok()) pending->subscriptions().remove(kind, each);
     }
-    self->resume_requests();
-    if (status.ok() && !self->closed()) return confirm_when_known(*self, slot, std::move(confirmations));
-    self->complete(slot, [&](Reply& reply) { reply.error(status); });
+    if (!status.ok() || pending->closed()) return pending.finish(status);
+    pending.end_pause();
+    confirm_when_known(std::move(pending), std::move(confirmations));
   };
   if (!is_relayed) return session.context().key_events.when_ready(session.context().loop, std::move(done));
   own.relay(session.context().relayed, session.principal().caller(), kind, names, std::move(done));
@@ -84,7 +84,7 @@ void unsubscribe(Session& session, Arguments arguments) {
     own.remove(kind, name);
     confirm(confirmed, word, &name, own.reported_count(kind));
   }
-  confirm_when_known(session, session.open_slot(), std::move(confirmations));
+  confirm_when_known(session.defer(), std::move(confirmations));
 }
 
 RelayRequest to_relay(std::string_view channel, std::string_view payload, bool is_sharded) {
@@ -93,18 +93,19 @@ RelayRequest to_relay(std::string_view channel, std::string_view payload, bool i
 
 std::string long_channel() { return fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax); }
 
-void relay_message(Session& session, uint64_t slot, const Message& message) {
+void relay_message(PendingReply pending, const Message& message) {
+  Session& session = *pending;
   const bool counts_own = !covers_cluster(session);
   const auto own = static_cast<int64_t>(
       counts_own ? session.context().pubsub.count_receivers(message.channel, message.is_sharded) : 0);
-  session.replies().at(slot).is_sent_message = true;
-  relay_of(session)->send(to_relay(message.channel, message.payload, message.is_sharded),
-                          [self = SessionPtr(&session), slot, counts_own, own](const Result<std::string_view>& answer) {
-                            self->complete(slot, [&](Reply& reply) {
-                              if (!answer.ok()) return reply.error(answer.status());
-                              reply.integer(counts_own ? own : parse_integer(*answer).value_or(0));
-                            });
-                          });
+  // A subscriber gets its next own message after this reply.
+  session.replies().at(pending.slot()).is_sent_message = !session.is_subscriber();
+  relay_of(session)->send(
+      to_relay(message.channel, message.payload, message.is_sharded),
+      [pending = std::move(pending), counts_own, own](const Result<std::string_view>& answer) mutable {
+        pending.finish(answer.status(),
+                       [&](Reply& reply) { reply.integer(counts_own ? own : parse_integer(*answer).value_or(0)); });
+      });
 }
 
 // The message tells of the earlier requests, so it waits for them. Later requests go on.
@@ -112,12 +113,13 @@ template <bool is_sharded>
 void publish(Session& session, Arguments arguments) {
   if (arguments[1].size() > kChannelBytesMax) return session.reply_error(long_channel());
   Message message{.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])};
-  auto send = [&session, message = std::move(message)](uint64_t slot) mutable {
-    if (relay_of(session) != nullptr) return relay_message(session, slot, message);
+  auto send = [&session, message = std::move(message)](PendingReply pending) mutable {
+    if (relay_of(session) != nullptr) return relay_message(std::move(pending), message);
     const size_t count = publish_everywhere(session.context(), std::move(message), covers_cluster(session));
-    session.complete(slot, [count](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
+    pending.finish([count](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
   };
-  session.in_turn(std::move(send), session.is_in_exec() ? ReplyQueue::AtClose::kRuns : ReplyQueue::AtClose::kIsDropped);
+  session.in_turn(Wait::kNone, std::move(send),
+                  session.is_in_exec() ? ReplyQueue::AtClose::kRuns : ReplyQueue::AtClose::kIsDropped);
 }
 
 template <bool is_sharded>
@@ -135,9 +137,8 @@ void show_counts(Session& session, Arguments words) {
   }
   RelayRequest request{.subscriber = 0, .words = {"pubsub", subcommand}};
   request.words.insert(request.words.end(), words.begin(), words.end());
-  relay_of(session)->send(request, [self = SessionPtr(&session),
-                                    slot = session.open_slot()](const Result<std::string_view>& answer) {
-    self->complete(slot, [&](Reply& reply) { answer.ok() ? reply.encoded(*answer) : reply.error(answer.status()); });
+  relay_of(session)->send(request, [pending = session.defer()](const Result<std::string_view>& answer) mutable {
+    pending.finish(answer.status(), [&](Reply& reply) { reply.encoded(*answer); });
   });
 }
 

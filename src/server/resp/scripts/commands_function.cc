@@ -80,14 +80,11 @@ void function_change(Session& session, Arguments words) {
 // --- Questions -------------------------------------------------------------------------------------------------------
 
 void answer_from_libraries(Session& session, std::function<void(Reply&, const FunctionSet&)> write) {
-  session.pause_requests();
-  session.in_turn([&session, write = std::move(write)](uint64_t slot) {
+  session.in_turn(Wait::kScripts, [&session, write = std::move(write)](PendingReply pending) {
     session.context().functions.read(
         session.context().loop, catalog_of(session),
-        [self = SessionPtr(&session), slot, write](const Result<FunctionCache::Copy>& copy) {
-          self->resume_requests();
-          self->complete(
-              slot, [&](Reply& reply) { copy.ok() ? write(reply, *copy->functions) : reply.error(copy.status()); });
+        [pending = std::move(pending), write](const Result<FunctionCache::Copy>& copy) mutable {
+          pending.finish(copy.status(), [&](Reply& reply) { write(reply, *copy->functions); });
         });
   });
 }
@@ -194,23 +191,19 @@ Result<FunctionSetPtr> with_queued_changes(Session& session, const FunctionSetPt
 void LibraryChanges::add(Session& session, api::LibraryChange change) {
   waiting_.push_back(std::move(change));
   if (session.closed()) return finish(session);
-  session.pause_requests();
-  session.in_turn([this, &session](uint64_t slot) { make_next(session, slot); });
+  session.in_turn(Wait::kScripts, [this, &session](PendingReply pending) { make_next(session, std::move(pending)); });
 }
 
-void LibraryChanges::make_next(Session& session, uint64_t slot) {
+void LibraryChanges::make_next(Session& session, std::optional<PendingReply> pending) {
   api::LibraryChange change = std::move(waiting_.front());
   waiting_.pop_front();
   is_changing_ = true;
-  api::CallDone done = [this, self = SessionPtr(&session), slot](const Result<std::string>& loaded) {
+  api::CallDone done = [this, self = SessionPtr(&session),
+                        pending = std::move(pending)](const Result<std::string>& loaded) mutable {
     is_changing_ = false;
-    if (self->closed()) return finish(*self);
-    after_catalog_write(*self, loaded.status(), [self, slot, loaded](const Status& status) {
-      self->resume_requests();
-      self->complete(slot, [&](Reply& reply) {
-        if (!status.ok()) return reply.error(status);
-        loaded->empty() ? reply.ok() : reply.bulk(*loaded);
-      });
+    if (!pending || self->closed()) return finish(*self);
+    after_catalog_write(*self, loaded.status(), [reply = *std::move(pending), loaded](const Status& status) mutable {
+      reply.finish(status, [&](Reply& out) { loaded->empty() ? out.ok() : out.bulk(*loaded); });
     });
   };
   if (session.context().proxy != nullptr) return pass_change_to_node(session, change, std::move(done));
@@ -220,7 +213,7 @@ void LibraryChanges::make_next(Session& session, uint64_t slot) {
 // The next change begins in a later turn, because it may fail inside its call, and a transaction may have thousands.
 void LibraryChanges::finish(Session& session) {
   if (waiting_.empty() || std::exchange(is_changing_, true)) return;
-  session.context().loop.post([this, self = SessionPtr(&session)] { make_next(*self, 0); });
+  session.context().loop.post([this, self = SessionPtr(&session)] { make_next(*self, std::nullopt); });
 }
 
 bool Preparation::must_prepare_function(Session& session, Arguments arguments) {
@@ -230,22 +223,22 @@ bool Preparation::must_prepare_function(Session& session, Arguments arguments) {
   const FunctionSetPtr leased = session.context().functions.leased(session.context().loop, catalog);
   const ScriptPtr library = leased != nullptr ? leased->library_of(arguments[1]) : nullptr;
   if (library == nullptr) {
-    session.pause_requests();
     session.context().functions.read(
         session.context().loop, catalog,
-        [this, self = SessionPtr(&session), name = std::string(arguments[1])](const Result<FunctionCache::Copy>& copy) {
+        [this, &session, pause = Pause(session, Wait::kScripts),
+         name = std::string(arguments[1])](const Result<FunctionCache::Copy>& copy) mutable {
           found_functions_ = copy.ok() ? Result<FunctionSetPtr>(copy->functions) : copy.status();
           const ScriptPtr found = copy.ok() ? copy->functions->library_of(name) : nullptr;
-          create_databases(*self,
-                           found != nullptr ? lacking_databases(*self, found->selections) : std::vector<std::string>());
+          create_databases(
+              session, std::move(pause),
+              found != nullptr ? lacking_databases(session, found->selections) : std::vector<std::string>());
         });
     return true;
   }
   found_functions_ = leased;
   std::vector<std::string> lacking = lacking_databases(session, library->selections);
   if (lacking.empty()) return false;
-  session.pause_requests();
-  create_databases(session, std::move(lacking));
+  create_databases(session, Pause(session, Wait::kDatabase), std::move(lacking));
   return true;
 }
 

@@ -18,10 +18,8 @@ std::string script_too_long() { return fmt::format("ERR a script may have at mos
 
 // Lets later requests wait, and returns the callback that answers this one: with an error, or as `write` does.
 ScriptCache::Done answer_when_done(Session& session, std::function<void(Reply&)> write) {
-  session.pause_requests();
-  return [self = SessionPtr(&session), slot = session.open_slot(), write = std::move(write)](const Status& status) {
-    self->resume_requests();
-    self->complete(slot, [&](Reply& reply) { status.ok() ? write(reply) : reply.error(status); });
+  return [pending = session.defer(Wait::kScripts), write = std::move(write)](const Status& status) mutable {
+    pending.finish(status, write);
   };
 }
 
@@ -255,13 +253,12 @@ void run_script(Session& session, Arguments arguments, const ScriptText* script)
   const ScriptPlan plan(session, session.command(), arguments, script, session.keyspace_name(), "");
   if (!plan.error.empty()) return session.reply_error(plan.error);
   const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
-  const bool pauses = plan.pauses;
-  if (pauses) session.pause_requests();
   session.send_program(
       {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}}, plan.traits,
-      [&session, pauses](uint64_t slot, const api::WriteReply& done) {
+      [&session, pause = Pause(session, plan.pauses ? Wait::kProgram : Wait::kNone)](
+          uint64_t slot, const api::WriteReply& done) mutable {
         const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
-        if (pauses) session.resume_requests();
+        pause.end();
         session.complete(slot,
                          [&](Reply& reply) { done.status.ok() ? reply.encoded(resp) : reply.error(done.status); });
       });
@@ -279,18 +276,17 @@ bool Preparation::must_prepare_script(Session& session, Arguments arguments) {
   } else if (found_script_ = resolve_script(session, session.command(), arguments); found_script_ != nullptr) {
     lacking = lacking_databases(session, found_script_->selections);
   } else if (scripts_of(session) != nullptr && arguments[1].size() == kShaDigits) {
-    session.pause_requests();
     const std::string sha = lower(arguments[1]);
-    session.context().scripts->fetch(scripts_of(session), sha, [this, self = SessionPtr(&session), sha](const Status&) {
-      const ScriptPtr script = self->context().scripts->find(sha);
-      create_databases(*self,
-                       script != nullptr ? lacking_databases(*self, script->selections) : std::vector<std::string>());
-    });
+    auto fetched = [this, &session, pause = Pause(session, Wait::kScripts), sha](const Status&) mutable {
+      const ScriptPtr script = session.context().scripts->find(sha);
+      create_databases(session, std::move(pause),
+                       script != nullptr ? lacking_databases(session, script->selections) : std::vector<std::string>());
+    };
+    session.context().scripts->fetch(scripts_of(session), sha, std::move(fetched));
     return true;
   }
   if (lacking.empty()) return false;
-  session.pause_requests();
-  create_databases(session, std::move(lacking));
+  create_databases(session, Pause(session, Wait::kDatabase), std::move(lacking));
   return true;
 }
 

@@ -2,9 +2,11 @@
 #pragma once
 
 #include <list>
+#include <optional>
 
 #include "api/functions.h"
 #include "server/resp/command.h"
+#include "server/resp/pending_reply.h"
 
 namespace flux::server::resp {
 
@@ -17,7 +19,8 @@ class LibraryChanges {
   void finish(Session& session);
 
  private:
-  void make_next(Session& session, uint64_t slot);
+  // `pending` is empty if the connection has closed.
+  void make_next(Session& session, std::optional<PendingReply> pending);
 
   std::list<api::LibraryChange> waiting_;
   bool is_changing_ = false;

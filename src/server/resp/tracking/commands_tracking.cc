@@ -92,36 +92,35 @@ Result<TrackingOptions> tracking_options_of(const TrackingWords& words, const Tr
 }
 
 // Answers the request in `slot`. REQUIRES: requests are paused.
-void start_tracking(const SessionPtr& session, uint64_t slot, TrackingOptions options, bool is_in_exec) {
-  if (session->closed()) return session->complete(slot, [](Reply&) {});
-  const bool is_new = session->tracking() == nullptr;
-  session->begin_tracking().start(std::move(options), [session, slot, is_new, is_in_exec](const Status& status) {
-    if (!status.ok() && is_new) session->end_tracking();
-    // The reads of the same transaction have run before this command.
-    if (is_new && is_in_exec && session->tracking() != nullptr) session->tracking()->invalidate_all(slot);
-    session->resume_requests();
-    session->complete(slot, [&](Reply& reply) { status.ok() ? reply.ok() : reply.error(status); });
-  });
+void start_tracking(PendingReply pending, TrackingOptions options, bool is_in_exec) {
+  Session& session = *pending;
+  if (session.closed()) return pending.finish(Status());
+  const bool is_new = session.tracking() == nullptr;
+  session.begin_tracking().start(std::move(options),
+                                 [pending = std::move(pending), is_new, is_in_exec](const Status& status) mutable {
+                                   if (!status.ok() && is_new) pending->end_tracking();
+                                   // The reads of the same transaction have run before this command.
+                                   if (is_new && is_in_exec && pending->tracking() != nullptr)
+                                     pending->tracking()->invalidate_all(pending.slot());
+                                   pending.finish(status);
+                                 });
 }
 
 // Later requests wait, because they must not read before the feed has begun.
 void turn_tracking_on(Session& session, TrackingOptions options, std::optional<int64_t> redirect) {
-  session.pause_requests();
-  const SessionPtr self(&session);
-  const uint64_t slot = session.open_slot();
+  PendingReply pending = session.defer(Wait::kFeed);
   const bool is_in_exec = session.is_in_exec();
-  if (!redirect) return start_tracking(self, slot, std::move(options), is_in_exec);
+  if (!redirect) return start_tracking(std::move(pending), std::move(options), is_in_exec);
   const auto target = std::make_shared<TrackingOptions::Redirect>(static_cast<uint64_t>(*redirect));
   session.context().door.visit_sessions(
       session.context().loop,
       [target](Session& each) {
         if (each.info().id == target->id) target->loop = &each.context().loop;
       },
-      [self, slot, target, is_in_exec, options = std::move(options)]() mutable {
+      [pending = std::move(pending), target, is_in_exec, options = std::move(options)]() mutable {
         options.redirect = *target;
-        if (target->loop != nullptr) return start_tracking(self, slot, std::move(options), is_in_exec);
-        self->resume_requests();
-        self->complete(slot, [](Reply& reply) {
+        if (target->loop != nullptr) return start_tracking(std::move(pending), std::move(options), is_in_exec);
+        pending.finish([](Reply& reply) {
           reply.error("ERR no connection with that ID is here; REDIRECT needs both at the same node or gateway");
         });
       });
@@ -134,7 +133,7 @@ int64_t redirect_of(const Tracking* tracking) { return tracking != nullptr ? tra
 static void client_tracking(Session& session, Arguments arguments) {
   const Result<TrackingWords> words = read_tracking_words(arguments.subspan(1));
   if (!words.ok()) return session.reply_error("ERR " + words.status().message());
-  if (equals_ignoring_case(arguments[0], "off")) return session.end_tracking(), session.reply_ok();
+  if (equals_ignoring_case(arguments[0], "off")) return session.end_tracking(), reply_ok(session);
   if (!equals_ignoring_case(arguments[0], "on")) return session.reply_error(kSyntaxError);
   Result<TrackingOptions> options = tracking_options_of(*words, session.tracking());
   if (!options.ok()) return session.reply_error("ERR " + options.status().message());
@@ -154,7 +153,7 @@ static void client_caching(Session& session, Arguments arguments) {
                                            is_yes ? "OPTIN" : "OPTOUT"));
   }
   if (!session.is_in_exec()) tracking->make_exception();  // Tracking::on_exec() has seen it
-  session.reply_ok();
+  reply_ok(session);
 }
 
 static void client_getredir(Session& session, Arguments) {

@@ -79,11 +79,12 @@ class Execution final : private commands::ProgramCall {
       for (auto& [step, line] : self.audits_) line.end(status);
       return connection.reply_error("EXECABORT Transaction discarded because of: " + status.message());
     }
-    if (self.pauses_) connection.pause_requests();
+    if (self.pauses_) self.pause_ = Pause(connection, Wait::kProgram);
     if (commands.empty() && !self.traits_.publishes) return self.finish(connection.open_slot(), {});
     if (commands.empty()) {
-      return connection.in_turn([execution = std::move(execution)](uint64_t slot) { execution->finish(slot, {}); },
-                                ReplyQueue::AtClose::kRuns);
+      return connection.replies().await_turn(
+          connection.open_slot(), [execution = std::move(execution)](uint64_t slot) { execution->finish(slot, {}); },
+          ReplyQueue::AtClose::kRuns);
     }
     self.traits_.bytes = self.encoded_.size();
     connection.send_program({.commands = commands, .keyspace = *self.keyspace_, .branches = {.compares = self.guards_}},
@@ -275,7 +276,7 @@ class Execution final : private commands::ProgramCall {
     if (done.status.code() == ErrorCode::kTooLarge && listings_ == Listings::kInProgram) {
       run(std::make_unique<Execution>(*session_, std::move(transaction_), Listings::kAfterCommit));
       session_->replies().join_from(slot);
-      session_->resume_requests();
+      pause_.end();
       return session_->complete(slot, [](Reply&) {});
     }
     std::string first;
@@ -295,7 +296,7 @@ class Execution final : private commands::ProgramCall {
       for (auto& [step, line] : audits_) line.end_with_reply(steps_[step].reply);
       if (pauses_) session_->replies().join_from(slot);
     }
-    if (pauses_) session_->resume_requests();
+    pause_.end();
     session_->complete(slot, [&](Reply& out) { out.encoded(first); });
   }
 
@@ -337,6 +338,7 @@ class Execution final : private commands::ProgramCall {
   std::vector<Step> steps_;  // one for each queued command
   std::string encoded_;      // a request for each step that has commands
   bool pauses_ = false;      // later requests of the connection wait for this one
+  Pause pause_;
   ProgramTraits traits_;
   Status failure_;
   std::vector<std::pair<size_t, access::AuditLine>> audits_;  // of steps of the program
@@ -346,8 +348,7 @@ class Execution final : private commands::ProgramCall {
 struct Watch {
   static constexpr size_t kReadsAtOnce = 256;
 
-  SessionPtr session;
-  uint64_t slot = 0;
+  PendingReply reply;
   std::vector<std::string> names;
   size_t keys_per_read = 0;
   size_t next = 0;
@@ -359,29 +360,26 @@ struct Watch {
       const std::span<const std::string> part = std::span(watch->names).subspan(watch->next, watch->keys_per_read);
       const std::vector<std::string_view> keys(part.begin(), part.end());
       ++watch->unanswered;
-      watch->session->kv().read({.what = api::GetRequest{.keys = keys, .values = false},
-                                 .keyspace = watch->session->keyspace(),
-                                 .consistency = api::Consistency::kLinearizable},
-                                [watch, part](const api::ReadReply& answer) {
-                                  watch->take(part, answer);
-                                  read_next(watch);
-                                });
+      watch->reply->kv().read({.what = api::GetRequest{.keys = keys, .values = false},
+                               .keyspace = watch->reply->keyspace(),
+                               .consistency = api::Consistency::kLinearizable},
+                              [watch, part](const api::ReadReply& answer) {
+                                watch->take(part, answer);
+                                read_next(watch);
+                              });
     }
-    if (watch->unanswered > 0) return;
-    watch->session->resume_requests();
-    watch->session->complete(watch->slot,
-                             [&](Reply& reply) { watch->failure.ok() ? reply.ok() : reply.error(watch->failure); });
+    if (watch->unanswered == 0) watch->reply.finish(watch->failure);
   }
 
   void take(std::span<const std::string> part, const api::ReadReply& answer) {
     --unanswered;
-    Transaction& transaction = session->transaction();
+    Transaction& transaction = reply->transaction();
     if (!answer.status.ok()) transaction.is_dirty = true, failure = answer.status, next = names.size();
     for (size_t i = 0; answer.status.ok() && i < part.size(); ++i) {
       const api::Item& item = answer.items[i];
       transaction.watch(
-          session->keyspace(), part[i],
-          {item.found, item.found ? item.version : answer.position.version, std::string(session->keyspace_name())});
+          reply->keyspace(), part[i],
+          {item.found, item.found ? item.version : answer.position.version, std::string(reply->keyspace_name())});
     }
   }
 };
@@ -455,11 +453,9 @@ static void cmd_watch(Session& session, Arguments arguments) {
     session.transaction().is_dirty = true;
     return session.reply([&](Reply& reply) { reply.error(status); });
   }
-  session.pause_requests();
   // An absent key needs the version of its own group, which a read of several groups does not tell.
   const bool is_spread = keys.size() > 1 && session.context().admin.groups_of(session.keyspace()).size() > 1;
-  const auto watch = std::make_shared<Watch>(Watch{.session = SessionPtr(&session),
-                                                   .slot = session.open_slot(),
+  const auto watch = std::make_shared<Watch>(Watch{.reply = session.defer(Wait::kWatch),
                                                    .names = {keys.begin(), keys.end()},
                                                    .keys_per_read = is_spread ? 1 : keys.size()});
   Watch::read_next(watch);
