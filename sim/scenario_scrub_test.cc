@@ -352,6 +352,19 @@ TEST(Scrub, ARepairWaitsWhileItsReplicaInstallsASnapshot) {
   nodes.expect_repaired(0);
 }
 
+TEST(Scenario, a_node_whose_replica_of_the_controller_has_stopped_leads_no_group) {
+  Nodes nodes(5, 3);
+  const size_t leader = nodes.wait_leader();
+  nodes.settle();
+  nodes.in_turn(leader, [&] { nodes.replica(leader, kControlGroup).halt({ErrorCode::kDataLoss, "entries are lost"}); });
+  ASSERT_TRUE(nodes.until([&] { return !nodes.replica(leader).leads(); }));
+  const size_t successor = nodes.wait_leader();
+  EXPECT_NE(successor, leader);
+  nodes.watch([&] { EXPECT_FALSE(nodes.replica(leader).leads()); });
+  nodes.pass(Millis(30'000));
+  EXPECT_TRUE(nodes.put(successor, "k", "v").ok());
+}
+
 TEST(Scenario, a_read_that_waits_in_a_replica_that_stops_goes_to_another_one) {
   Nodes nodes(5, 3);
   const size_t follower = (nodes.wait_leader() + 1) % 3;

@@ -425,7 +425,8 @@ void Worker::on_tick() {
     // Entries in memory only spare reads of the log, so they get a small part of the memory limit.
     const uint64_t memory = shared_.admission.memory_bytes_max();
     for (const auto& [id, replica] : replicas()) {
-      replica->give_way_if_disk_is_late(now);
+      if (id == kControlGroup) shared_.admission.set_lacks_controller(!replica->halt_reason().ok());
+      replica->give_way_if_unfit(now);
       replica->reads().end_idle_key_feeds(now);
       replica->maintain_engine();
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);

@@ -32,6 +32,8 @@ class Admission {
     if (until > some_peer_short_until_.load()) some_peer_short_until_ = until;
   }
   void set_can_evict(bool can) { can_evict_ = can; }
+  // The node's replica of group 0 has stopped, so the node learns no decision of the controller.
+  void set_lacks_controller(bool lacks) { lacks_controller_ = lacks; }
 
   Quotas& quotas() { return quotas_; }
   const Quotas& quotas() const { return quotas_; }
@@ -50,6 +52,7 @@ class Admission {
     return found->second.free_bytes;
   }
   bool can_evict() const { return can_evict_; }
+  bool lacks_controller() const { return lacks_controller_; }
   // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a snapshot may copy all of it
   // for a moment, and large requests have several copies. Neither must stop the writes of a cache.
   uint64_t refusal_bytes() const {
@@ -90,6 +93,7 @@ class Admission {
   std::atomic<uint64_t> memory_used_ = 0;
   std::atomic<DiskLevel> disk_ = DiskLevel::kRoomy;
   std::atomic<bool> can_evict_ = false;
+  std::atomic<bool> lacks_controller_ = false;
   std::atomic<MonoTime> some_peer_short_until_ = MonoTime();
   mutable std::mutex mutex_;
   std::map<NodeId, ShortPeer> short_peers_;  // guarded by mutex_

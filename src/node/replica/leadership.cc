@@ -75,7 +75,8 @@ void Leadership::give_way(MonoTime now) {
   const bool others_are_faster = is_log_stuck(now) && core().commit_index() > core().persisted_index();
   const bool others_take_more =
       host_.admission().log_full() || (host_.admission().is_disk_short() && replica_.has_quorum_with_space());
-  if (!others_take_more && !is_engine_stuck(now) && !others_are_faster) return;
+  const bool lacks_controller = host_.admission().lacks_controller();
+  if (!others_take_more && !is_engine_stuck(now) && !others_are_faster && !lacks_controller) return;
   // The disks of other nodes may be late, too. Such a node does not take over, so another one is tried each time.
   std::vector<NodeId> able;
   for (const raft::PeerStatus& peer : core().peers(now)) {
@@ -86,8 +87,8 @@ void Leadership::give_way(MonoTime now) {
   const NodeId successor = able[successors_tried_++ % able.size()];
   give_way_not_before_ = now + (successors_tried_ % able.size() == 0 ? kRecovery : kGiveWayPause);
   FLUX_PROBE("a leader whose disk is late gives way");
-  log::warn("group {}: this node's disk is full or does not answer -> transferring leadership to node {}",
-            replica_.id(), successor);
+  log::warn("group {}: this node's {} -> transferring leadership to node {}", replica_.id(),
+            lacks_controller ? "replica of group 0 has stopped" : "disk is full or does not answer", successor);
   transfer(successor, [](const Status&) {});
 }
 

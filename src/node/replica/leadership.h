@@ -31,9 +31,11 @@ class Leadership {
   bool is_disk_late(MonoTime now) const {
     return host_.admission().is_disk_short() || is_log_stuck(now) || is_engine_stuck(now);
   }
+  // Its disk is late, or it could not change the group as the controller decides.
+  bool should_not_lead(MonoTime now) const { return is_disk_late(now) || host_.admission().lacks_controller(); }
   // Whether the group would not have to wait for this node if it led: its state machine and its disk keep up.
   bool is_fit(MonoTime now) const;
-  // Lets another node lead, if that helps. REQUIRES: the replica runs, and is_disk_late().
+  // Lets another node lead, if that helps. REQUIRES: the replica runs, and should_not_lead().
   void give_way(MonoTime now);
 
  private:

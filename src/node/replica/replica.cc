@@ -120,7 +120,7 @@ void Replica::step(raft::Event event) {
 
 void Replica::receive(raft::Message message) {
   if (apart_) return;
-  if (std::holds_alternative<raft::TimeoutNow>(message.body) && leadership_.is_disk_late(host_.loop().now())) {
+  if (std::holds_alternative<raft::TimeoutNow>(message.body) && leadership_.should_not_lead(host_.loop().now())) {
     FLUX_PROBE("a node with a late disk is asked to lead");
     return;
   }
@@ -174,9 +174,9 @@ void Replica::expire_requests(MonoTime now) {
     host_.wake(*this);
 }
 
-void Replica::give_way_if_disk_is_late(MonoTime now) {
-  if (!running() || !leadership_.is_disk_late(now)) return;
-  if (!takes_requests(now)) reads_.pass_by_disk();
+void Replica::give_way_if_unfit(MonoTime now) {
+  if (!running() || !leadership_.should_not_lead(now)) return;
+  if (leadership_.is_disk_late(now) && !takes_requests(now)) reads_.pass_by_disk();
   leadership_.give_way(now);
 }
 

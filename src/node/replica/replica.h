@@ -44,8 +44,8 @@ class Replica {
   void read(const api::ReadRequest& request, api::ReadDone done);
   void receive(raft::Message message);
   // If this node's disk is late, other nodes do the replica's work: they lead the group and answer the reads that wait
-  // here. Call it at intervals.
-  void give_way_if_disk_is_late(MonoTime now);
+  // here. They also lead if this node lacks the controller. Call it at intervals.
+  void give_way_if_unfit(MonoTime now);
   void step(raft::Event event);
   // Offers a peer's snapshot to the core. REQUIRES: its file is complete and verified.
   void offer(OfferedSnapshot snapshot);
