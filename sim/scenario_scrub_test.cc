@@ -2,6 +2,7 @@
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
+#include "backup_scenario.h"
 #include "base/testing/expect_probe.h"
 #include "base/testing/seeds.h"
 #include "scenario_standbys.h"
@@ -317,6 +318,30 @@ TEST(Scrub, TheLastVoterServesAlthoughADisasterHasTakenAllSourcesOfItsRepair) {
     EXPECT_EQ(nodes.put(2, "k", "v").to_string(), "ok");
     EXPECT_TRUE(nodes.replica(2, group).running());
   }
+}
+
+class ScrubAndBackup : public BackupScenario {};
+
+TEST_F(ScrubAndBackup, SurvivorsHaveABackupAlthoughAllOfThemWereCalledWrong) {
+  start(with(1, 3, 2));
+  Nodes& nodes = site->nodes;
+  put("k", "v");
+  // The next comparison would trust the only voter.
+  ASSERT_TRUE(nodes.change(0, api::SetScrub{}).status.ok());
+  nodes.make_leader(0, kControlGroup);
+  spoil(nodes, 2, kControlGroup);
+  ASSERT_TRUE(nodes.change(0, api::RequestScrub{kControlGroup}).status.ok());
+  ASSERT_TRUE(nodes.until([&] { return !record_at(nodes, 2, kControlGroup).wrong.empty(); }));
+  for (size_t i = 0; i < nodes.size(); ++i) {
+    if (i != 2) nodes.crash(i);
+  }
+  nodes.pass(Millis(20'000));
+  ASSERT_EQ(outcome(run_recovery(nodes, {2}, {})), "serves");
+  site->connection.asked = 2;
+  site->connection.keeps_to_node = true;
+  ASSERT_FALSE(record_at(nodes, 2, kControlGroup).wrong.empty());
+  create();
+  EXPECT_EQ(restored(), site->values());
 }
 
 TEST(Scrub, TheControllersOnlyVoterIsRepairedAlthoughItsSourceHasMissedTheVerdict) {

@@ -15,12 +15,21 @@ bool can_be_scrubbed(const Config& config, GroupId id) {
   return id == kControlGroup || (config.group(id) != nullptr && config.group(id)->alive());
 }
 
-// REQUIRES: can_be_scrubbed().
+// These three REQUIRE can_be_scrubbed().
+bool has_replica(const Config& config, GroupId id, NodeId node) {
+  if (config.node(node) == nullptr || config.node(node)->state == NodeState::kRemoved) return false;
+  return id == kControlGroup || config.group(id)->has(node);
+}
+
+// If so, a disaster has taken the trusted replicas, and no repair can ever come.
+bool are_all_wrong(const Config& config, GroupId id, const api::ScrubRecord& record) {
+  return std::ranges::all_of(config.nodes, [&](const auto& each) {
+    return !has_replica(config, id, each.first) || record.wrong.contains(each.first);
+  });
+}
+
 void forget_non_members(const Config& config, GroupId id, api::ScrubRecord& record) {
-  const auto has_left = [&](NodeId node) {
-    if (config.node(node) == nullptr || config.node(node)->state == NodeState::kRemoved) return true;
-    return id != kControlGroup && !config.group(id)->has(node);
-  };
+  const auto has_left = [&](NodeId node) { return !has_replica(config, id, node); };
   std::erase_if(record.hashes, [&](const auto& each) { return has_left(each.first); });
   std::erase_if(record.damage, [&](const auto& each) { return has_left(each.first); });
   std::erase_if(record.wrong, has_left);
@@ -128,7 +137,9 @@ Status on(Transition& transition, const TrustReplica& command) {
     return refuse(ErrorCode::kPrecondition, "the comparison of group {} is decided, against node {}", command.group,
                   command.node);
   }
-  if (record.wrong.contains(command.node)) {
+  const bool may_be_wrong =
+      transition.rules() >= kVersion4 && are_all_wrong(transition.config(), command.group, record);
+  if (record.wrong.contains(command.node) && !may_be_wrong) {
     return refuse(ErrorCode::kPrecondition, "node {} has differed before, and awaits its repair", command.node);
   }
   record.trusted = hash;

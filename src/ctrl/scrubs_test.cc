@@ -63,6 +63,19 @@ TEST_F(Scrubs, WithoutAMajorityAnOperatorDecidesOnce) {
   controller.refused(TrustReplica{kGroup, kA});
 }
 
+TEST_F(Scrubs, AnOperatorMayTrustAWrongReplicaIfNoOtherIsLeft) {
+  controller.ok(SetVersion{kVersion4, {kA, kB, kC}});
+  controller.ok(testing::node(4));
+  ReportScrub report = next({{kA, 7}, {kB, 8}, {kC, 9}, {kD, 1}}, kControlGroup);
+  report.voters = {kD};
+  controller.ok(report);
+  controller.ok(next({{kA, 7}, {kB, 8}, {kC, 9}}, kControlGroup));
+  controller.refused(TrustReplica{kControlGroup, kA});
+  controller.ok(RemoveNode{.node = kD});
+  controller.ok(TrustReplica{kControlGroup, kA});
+  EXPECT_THAT(record(kControlGroup).wrong, ::testing::ElementsAre(kB, kC));
+}
+
 TEST_F(Scrubs, RequestsEndWithAReportAndRecordsWithTheirGroup) {
   controller.ok(RequestScrub{});
   EXPECT_EQ(controller.state().upkeep.scrubs.size(), 3U);

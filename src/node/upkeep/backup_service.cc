@@ -81,13 +81,15 @@ class BackupService final : public UpkeepService {
   Nodes holders(GroupId id, bool for_log) const {
     const ClusterState& state = *parts_.controller.cluster_state();
     const auto scrub = state.upkeep->scrubs.find(id);
-    Nodes nodes;
+    Nodes nodes, wrong;
     for (const auto& [node, record] : state.config->nodes) {
       const bool is_wrong = scrub != state.upkeep->scrubs.end() && scrub->second.wrong.contains(node);
       // Until a recovery ends, the configuration has the old members.
       const bool may_have = id == kControlGroup || parts_.home().is_recovering() || state.has_replica(id, node);
-      if (may_have && !is_wrong && record.state != ctrl::NodeState::kRemoved) nodes.push_back(node);
+      if (may_have && record.state != ctrl::NodeState::kRemoved) (is_wrong ? wrong : nodes).push_back(node);
     }
+    // A disaster has taken all replicas that a scrub trusted. Clients use the others, so those need a backup.
+    if (nodes.empty()) nodes = std::move(wrong);
     const NodeId leader = parts_.leaders.leader_of(id);
     std::ranges::sort(nodes, {}, [&](NodeId node) {
       const bool is_far = node != parts_.shared.identity.node;
