@@ -112,13 +112,14 @@ TEST(ScenarioOrder, a_write_that_was_overtaken_is_not_sent_to_the_next_leader) {
 }
 
 // The node has no replica. The leader refuses its first write, which arrives with another term, and takes the second.
-TEST(ScenarioOrder, a_refused_write_does_not_come_again_behind_a_later_one) {
+void expect_refused_write_to_stay_behind(Micros delay_of_answers) {
   const testing::ExpectProbe reached("a later write has passed one that its leader has refused");
   Nodes nodes(305, 4, with(1, 3, 2));
   balance(nodes, "off");
   size_t outside = 0;
   while (nodes.has_replica(outside, kOne)) ++outside;
   ASSERT_TRUE(nodes.put(outside, "k", "0").ok());
+  nodes.world().slow_link(nodes.host_id(nodes.wait_leader(kOne)), nodes.host_id(outside), delay_of_answers);
   nodes.network().set_tap([is_first = true](Passing& passing) mutable {
     if (is(passing, node::PeerMessage::kWriteInLane) && std::exchange(is_first, false)) ++passing.body.at(1);
     return Fate::kPass;
@@ -131,6 +132,14 @@ TEST(ScenarioOrder, a_refused_write_does_not_come_again_behind_a_later_one) {
   ASSERT_TRUE(nodes.until([&] { return answers[0]->has_value() && answers[1]->has_value(); }));
   EXPECT_EQ((*answers[0])->status.code(), ErrorCode::kUnavailable);
   EXPECT_EQ(nodes.get(outside, "k").value, "2");
+}
+
+TEST(ScenarioOrder, a_refused_write_does_not_come_again_behind_a_later_one) {
+  expect_refused_write_to_stay_behind(Micros(0));
+}
+
+TEST(ScenarioOrder, nor_if_a_follower_tells_of_the_later_one_before_the_refusal_arrives) {
+  expect_refused_write_to_stay_behind(Millis(1'000));
 }
 
 TEST(ScenarioOrder, a_write_behind_a_slow_script_holds_back_its_lane_and_no_other) {

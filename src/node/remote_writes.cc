@@ -85,7 +85,7 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
     // The leader has not proposed it. It goes to the next one, or to the same one a little later.
     leader_ = kNobody;
     sent->second.refusal = reply.status;
-    unsent_.insert(sent_.extract(sent));
+    sent->second.is_overtaken ? fail_as_passed(sent_, sent) : void(unsent_.insert(sent_.extract(sent)));
   } else {
     // The reply to a repeated write of a session has the position of the first one, which may be in another group.
     if (reply.position.group == group_) seen_ = std::max(seen_, reply.position.index);
@@ -99,23 +99,25 @@ void RemoteWrites::on_result(Term term, uint64_t number, const Result<std::strin
 void RemoteWrites::note_served(Writes::iterator served) {
   newest_served_ = served->first;
   patient_until_ = worker_.loop().now() + worker_.options().request_timeout.get();
-  const uint64_t lane = served->second.pending.waiter.order.lane;
-  for (auto earlier = sent_.begin(); lane != 0 && earlier != served; ++earlier) {
-    if (earlier->second.pending.waiter.order.lane == lane) earlier->second.is_overtaken = true;
-  }
   fail_passed(served);
 }
 
 void RemoteWrites::fail_passed(Writes::iterator passing) {
   const uint64_t lane = passing->second.pending.waiter.order.lane;
+  for (auto earlier = sent_.begin(); lane != 0 && earlier != passing; ++earlier) {
+    if (earlier->second.pending.waiter.order.lane == lane) earlier->second.is_overtaken = true;
+  }
   for (auto next = unsent_.begin(); lane != 0 && next != unsent_.end() && next->first < passing->first;) {
     const auto earlier = next++;
-    if (earlier->second.pending.waiter.order.lane != lane) continue;
-    FLUX_PROBE("a later write has passed one that its leader has refused");
-    const Status why(ErrorCode::kUnavailable, "a later write of this connection came first, so nothing was written. " +
-                                                  earlier->second.refusal.message());
-    answer_later(worker_.loop(), std::move(take(unsent_, earlier).waiter.done), {.status = why});
+    if (earlier->second.pending.waiter.order.lane == lane) fail_as_passed(unsent_, earlier);
   }
+}
+
+void RemoteWrites::fail_as_passed(Writes& writes, Writes::iterator refused) {
+  FLUX_PROBE("a later write has passed one that its leader has refused");
+  const Status why(ErrorCode::kUnavailable, "a later write of this connection came first, so nothing was written. " +
+                                                refused->second.refusal.message());
+  answer_later(worker_.loop(), std::move(take(writes, refused).waiter.done), {.status = why});
 }
 
 bool RemoteWrites::has_later_of_lane_out(const Writes::value_type& write) const {

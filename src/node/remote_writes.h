@@ -51,6 +51,7 @@ class RemoteWrites {
   void note_served(Writes::iterator served);
   // A write may have taken effect. The earlier ones of its lane that have come back fail, or they would follow it.
   void fail_passed(Writes::iterator passing);
+  void fail_as_passed(Writes& writes, Writes::iterator refused);
   bool has_later_of_lane_out(const Writes::value_type& write) const;
   void finish(WaitingWrite write, api::WriteReply reply);
   // Asks the next replica for the leader, and for the outcomes of all writes that are with a leader.
