@@ -22,8 +22,9 @@ class Blocked {
       const std::vector<std::string_view> words(line.begin(), line.end());
       call = std::make_shared<BlockingCall>(nodes.loop(through), types::testing::row_of(line), words,
                                             types::Ticket{WallMillis(1), ticket});
-      call->start(kv != nullptr ? *kv : nodes.node(through).kv(0),
-                  {.done = [this](const BlockingCall::Outcome& ended) { outcome = ended; }});
+      call->start(
+          kv != nullptr ? *kv : nodes.node(through).kv(0),
+          {.done = [this](const BlockingCall::Outcome& ended) { outcome = ended; }, .is_at_node = kv == nullptr});
     });
   }
   ~Blocked() { call->abandon(); }
@@ -53,6 +54,25 @@ TEST(ScenarioQueues, waiters_write_nothing_and_keep_their_order_through_an_elect
     ask_queue(nodes, 0, {"rpush", "q", std::to_string(i)});
     ASSERT_TRUE(nodes.until([&] { return waiters[i].outcome.has_value(); }, Millis(100)));
     EXPECT_EQ(leaves_of(waiters[i].outcome->answer), (Line{"q", std::to_string(i)}));
+  }
+}
+
+TEST(ScenarioQueues, a_blocking_pop_that_finds_data_takes_as_long_as_a_plain_one) {
+  constexpr Micros kOneWay = Millis(10);
+  Nodes nodes(409, 3);
+  const size_t leader = nodes.wait_leader();
+  for (size_t from = 0; from < 3; ++from) {
+    for (size_t to = 0; to < 3; ++to) nodes.world().slow_link(nodes.host_id(from), nodes.host_id(to), kOneWay);
+  }
+  for (const size_t through : {leader, (leader + 1) % 3}) {
+    ask_queue(nodes, through, {"rpush", "q", "a", "b"});
+    nodes.settle();
+    const MonoTime began = nodes.world().now();
+    ask_queue(nodes, through, {"lpop", "q"});
+    const Micros plain = nodes.world().now() - began;
+    const Blocked pop(nodes, through, {"blpop", "empty", "q", "0"}, 1);
+    ASSERT_TRUE(nodes.until([&] { return pop.outcome.has_value(); }, plain + kOneWay));
+    EXPECT_EQ(leaves_of(pop.outcome->answer), (Line{"q", "b"}));
   }
 }
 

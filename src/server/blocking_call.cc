@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <map>
+#include <numeric>
 
 #include "api/errors.h"
 #include "base/probe.h"
@@ -49,7 +50,33 @@ void BlockingCall::start(api::KvService& kv, Client client) {
       if (state_ == State::kAsking && step_ == Step::kWait) ask(Step::kEnd);
     });
   }
-  ask(Step::kBegin);
+  client_.is_at_node && !parsed_.blocking->arguments_for ? peek() : ask(Step::kBegin);
+}
+
+void BlockingCall::peek() {
+  state_ = State::kAsking;
+  const api::Strings keys(parsed_.keys.begin(), parsed_.keys.begin() + std::ssize(groups_));
+  kv_->read({.what = api::GetRequest{.keys = keys, .values = false},
+             .keyspace = client_.keyspace,
+             .consistency = api::Consistency::kStale},
+            [self = shared_from_this()](const api::ReadReply& reply) {
+              if (self->state_ != State::kAsking) return;
+              const auto found = std::ranges::find_if(reply.items, &api::Item::found);
+              const auto empty_keys = static_cast<size_t>(found - reply.items.begin());
+              // The client prefers the earlier keys, which may have been filled. Over groups that is a transaction.
+              const bool is_cheap = empty_keys == 0 || reply.parts.size() <= 1;
+              const bool pops = reply.status.ok() && found != reply.items.end() && is_cheap;
+              pops ? self->pop_unasked(empty_keys + 1) : self->ask(Step::kBegin);
+            });
+}
+
+void BlockingCall::pop_unasked(size_t count) {
+  if (Status status = client_.check_rights ? client_.check_rights() : Status(); !status.ok())
+    return end({.status = status});
+  std::vector<size_t> first_keys(count);
+  std::iota(first_keys.begin(), first_keys.end(), 0);
+  is_unasked_ = true;
+  send_command(first_keys, 0);
 }
 
 void BlockingCall::unblock(Status with) {
@@ -221,9 +248,7 @@ std::vector<size_t> BlockingCall::keys_to_run(bool is_joint) {
 void BlockingCall::run(bool is_joint) {
   if (Status status = client_.check_rights ? client_.check_rights() : Status(); !status.ok())
     return end({.status = status});
-  state_ = State::kRunning;
   pause_.cancel();
-  const types::Blocking& blocking = *parsed_.blocking;
   const std::vector<size_t> chosen = keys_to_run(is_joint);
   is_joint_ = is_joint && chosen.size() > 1;
   std::vector<uint64_t> offers;
@@ -231,6 +256,12 @@ void BlockingCall::run(bool is_joint) {
     part.offered&& std::ranges::binary_search(chosen, *part.offered) ? offers.push_back(part.offer_number)
                                                                      : leave(part);
   }
+  send_command(chosen, offers.size() == 1 ? offers.front() : 0);
+}
+
+void BlockingCall::send_command(std::span<const size_t> chosen, uint64_t offer) {
+  state_ = State::kRunning;
+  const types::Blocking& blocking = *parsed_.blocking;
   api::Strings keys;
   std::vector<types::Wanted> wanted;
   for (const size_t key : chosen) {
@@ -252,15 +283,16 @@ void BlockingCall::run(bool is_joint) {
                                         .position = reply.position});
                      });
   }
-  const api::Command command = operation;
-  kv_->write({.commands = {&command, 1},
+  // The leader takes a blocking command that stands alone for the pop of a waiter.
+  const api::Command commands[] = {api::declared(keys.front()), operation};
+  kv_->write({.commands = std::span(commands).last(is_unasked_ ? 2 : 1),
               .keyspace = client_.keyspace,
               .lane = client_.lane,
               .durability = client_.durability,
-              .offer = offers.size() == 1 ? offers.front() : 0},
+              .offer = offer},
              [self = shared_from_this()](api::WriteReply reply) {
                if (!reply.status.ok()) return self->on_result({.status = reply.status});
-               api::CommandResult& result = reply.results.front();
+               api::CommandResult& result = reply.results.back();
                if (result.code != ErrorCode::kOk) return self->on_result({.status = {result.code, result.value}});
                self->on_result({.answer = std::move(result.value), .position = reply.position});
              });
@@ -268,6 +300,9 @@ void BlockingCall::run(bool is_joint) {
 
 void BlockingCall::on_result(Outcome outcome) {
   if (state_ != State::kRunning) return;
+  const bool is_in_vain =
+      outcome.status.ok() ? is_null(outcome.answer) : outcome.status.code() == ErrorCode::kCrossShard;
+  if (std::exchange(is_unasked_, false) && is_in_vain) return ask(Step::kBegin);
   if (outcome.status.code() == ErrorCode::kCrossShard && is_joint_) return run(false);
   // The shard may have moved to a group whose log cannot take the number of an offer yet.
   if (outcome.status.code() == ErrorCode::kPrecondition && std::ranges::any_of(parts_, &Part::offer_number)) {

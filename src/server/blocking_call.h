@@ -34,6 +34,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
     std::function<void()> on_wait = {};         // called when the first try has found nothing; may be null
     absl::AnyInvocable<void(const Outcome&)> done = {};
     EarlierWaits* earlier = nullptr;  // is read and updated until `done`; may be null
+    bool is_at_node = false;          // so a stale read usually needs no round trip
   };
 
   // REQUIRES: the words are a valid call of the row that blocks.
@@ -61,6 +62,10 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
     uint64_t offer_number = 0;
   };
 
+  // Spares the question to the leader if a replica shows that there is something to pop.
+  void peek();
+  // Pops from the first `count` keys, behind the clients that wait.
+  void pop_unasked(size_t count);
   void ask(Step step);
   void send(Step step, size_t part);
   void read(Step step, std::span<const size_t> keys, api::ReadDone done);
@@ -74,6 +79,7 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   // `is_joint`: a command that takes from all ready keys may span groups.
   void run(bool is_joint = true);
   std::vector<size_t> keys_to_run(bool is_joint);
+  void send_command(std::span<const size_t> chosen, uint64_t offer);
   void on_result(Outcome outcome);
   bool is_poll_due();
   void on_nothing();
@@ -91,7 +97,8 @@ class BlockingCall final : public std::enable_shared_from_this<BlockingCall> {
   std::vector<GroupId> groups_;  // of the keys; kNoGroup: not known
   bool is_split_ = false;        // a key whose group is not known is a part of its own
   std::vector<Part> parts_;
-  bool is_joint_ = false;  // as in the last run()
+  bool is_joint_ = false;    // as in the last run()
+  bool is_unasked_ = false;  // the command under way has no offer
   bool has_waited_ = false;
   bool is_late_ = false;
   bool has_hung_up_ = false;

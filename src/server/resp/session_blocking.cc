@@ -44,7 +44,8 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
                                    .check_rights = check_rights,
                                    .on_wait = [&session] { ++session.context().stats.waits_begun; },
                                    .done = std::move(done),
-                                   .earlier = earlier_.get()});
+                                   .earlier = earlier_.get(),
+                                   .is_at_node = session.context().proxy == nullptr});
   });
 }
 
