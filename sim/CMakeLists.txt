@@ -75,7 +75,7 @@ if(FLUX_TESTS)
   flux_test(scenario
     SOURCES budget_test.cc scenario_client_test.cc scenario_disk_test.cc scenario_groups_test.cc scenario_keyspaces_test.cc scenario_move_rate_test.cc
       scenario_requests_test.cc scenario_scripts_test.cc scenario_shards_test.cc scenario_snapshot_test.cc scenario_test.cc scenario_trouble_test.cc
-      scenario_order_test.cc scenario_queues_test.cc scenario_runs_test.cc scenario_steady_test.cc scenario_upgrade_test.cc scenario_work_test.cc
+      scenario_order_test.cc scenario_queues_test.cc scenario_runs_test.cc scenario_steady_test.cc scenario_upgrade_test.cc scenario_waits_test.cc scenario_work_test.cc
     DEPS scenario
     LABEL sim
     TIMEOUT 1500)

@@ -188,6 +188,8 @@ export interface SlowRequest {
   synced_us: number;
   replicated_us: number;
   answered_us: number;
+  wait?: string;
+  wait_us?: number;
   node?: string;
 }
 

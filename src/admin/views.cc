@@ -352,6 +352,9 @@ void describe(SlowRequests::Request& request, Fields& io) {
   field("synced_us", slow.synced);
   field("replicated_us", slow.replicated);
   field("answered_us", slow.answered);
+  const bool has_waited = !request.wait.empty();
+  io.field_if(has_waited, "wait", request.wait);
+  io.field_if(has_waited, "wait_us", slow.wait.micros);
   io.field_if(!request.node.empty(), "node", request.node);
 }
 

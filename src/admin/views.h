@@ -53,7 +53,8 @@ struct SlowRequests {
   struct Request {
     api::SlowRequest slow;
     std::string outcome{to_string(slow.outcome)};  // a word, because another release may have more codes
-    std::string node = {};                         // empty: the one that answers
+    std::string wait{slow.wait.why != api::Wait::kNone ? to_string(slow.wait.why) : ""};  // likewise
+    std::string node = {};                                                                // empty: the one that answers
   };
   std::vector<Request> requests;  // the newest first
 };

@@ -19,6 +19,7 @@
 
 #include "api/command.h"
 #include "api/keyspace.h"
+#include "api/wait.h"
 #include "base/hlc.h"
 #include "base/replication_mode.h"
 #include "base/status.h"
@@ -119,9 +120,10 @@ struct WriteRequest {
 
 // When a request reached each stage in this process. Zero: not known, for example because another node did the work.
 struct Stages {
-  MonoTime asked;    // a write was put into the log, or a read was sent to the leader for confirmation
-  MonoTime synced;   // this node has the write on disk
-  MonoTime decided;  // the write is committed, or the read confirmed
+  MonoTime asked = {};    // a write was put into the log, or a read was sent to the leader for confirmation
+  MonoTime synced = {};   // this node has the write on disk
+  MonoTime decided = {};  // the write is committed, or the read confirmed
+  Waited wait = {};       // its longest one
 };
 
 // If status is OK, there is one result for each command. If not, see is_indeterminate().

@@ -41,6 +41,7 @@ struct SlowRequest {
   Micros synced{0};      // from then until the write was on this node's disk
   Micros replicated{0};  // from then until the write was committed, or the read confirmed
   Micros answered{0};    // from then to the end
+  Waited wait = {};      // its longest one. That of a connection may lie before `took`
 };
 
 // Thread-safe.

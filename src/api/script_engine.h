@@ -11,6 +11,12 @@
 
 namespace flux::api {
 
+// A commit in the group that runs a script.
+struct CommitCopies {
+  uint32_t followers = 0;  // so many have it at least
+  bool are_synced = true;
+};
+
 // The keys of the cluster, as a running script sees them: with its own changes, and at one time.
 class ScriptStore {
  public:
@@ -29,6 +35,7 @@ class ScriptStore {
   // The time of day. It goes on, unlike the clock by which keys expire.
   virtual WallMillis wall_now() const = 0;
   virtual bool is_out_of_memory() const = 0;
+  virtual CommitCopies commit_copies() const { return {}; }
   // The script must ask this often, and end if it is true. It then has no effects.
   virtual bool must_stop() = 0;
 

@@ -90,6 +90,7 @@ class BatchRun final : private Evaluator,
   std::optional<uint64_t> random_seed() const override { return seed_; }
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
+  api::CommitCopies commit_copies() const override { return environment_->copies; }
   bool must_stop() override;
   // types::WorkMeter::Supervisor
   bool may_go_on(uint64_t) override { return !must_stop(); }

@@ -101,6 +101,11 @@ bool Speculation::serves(api::KeyspaceRef of, std::span<const api::Command> comm
   return true;
 }
 
+bool Speculation::admits(const api::DecodedRequest& request) {
+  const bool is_loading = state_.epoch.is_restoring() || state_.epoch.is_importing(request.keyspace.id);
+  return !(request.mixed_run && is_loading) && serves(request);
+}
+
 // Sessions are left out.
 Status Speculation::run_next(const api::DecodedRequest& request, api::WriteReply& reply) {
   if (request.session.client != 0) {
@@ -126,8 +131,7 @@ bool Speculation::follow_run(const api::DecodedRequest& run) {
 
 bool Speculation::follow(const api::DecodedRequest& request) {
   FLUX_CHECK(is_exact_);
-  if (request.mixed_run && (!serves(request) || state_.epoch.is_importing(request.keyspace.id)))
-    return is_exact_ = false;  // the run is refused as a whole
+  if (request.mixed_run && !admits(request)) return is_exact_ = false;
   if (request.is_run || request.mixed_run) return follow_run(request);
   version_ = next_version(version_, stamp_);
   // A session may skip its request. The programs after it would be refused, and overtaken by later writes of their

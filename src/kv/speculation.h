@@ -43,6 +43,7 @@ struct ScriptEnvironment {
   absl::FunctionRef<bool()> must_stop;
   absl::FunctionRef<WallMillis()> wall_now;
   bool is_out_of_memory = false;
+  api::CommitCopies copies = {};
 };
 
 class Speculation final : private Evaluator, private api::ScriptStore, private types::WorkMeter::Supervisor {
@@ -58,6 +59,8 @@ class Speculation final : private Evaluator, private api::ScriptStore, private t
   bool is_exact() const { return is_exact_; }
   void give_up() { is_exact_ = false; }
   bool serves(const api::DecodedRequest& request) { return serves(request.keyspace, request.commands); }
+  // False if the state machine will refuse the request as a whole, for its shards or because its keys are being loaded.
+  bool admits(const api::DecodedRequest& request);
 
   // Counts the work of follow() and try_out(). If it stops, the draft is not exact any more.
   types::WorkMeter& meter() { return state_.draft.meter(); }
@@ -103,6 +106,7 @@ class Speculation final : private Evaluator, private api::ScriptStore, private t
   std::optional<api::KeyspaceRef> find_keyspace(std::string_view) override { return leave_group(), std::nullopt; }
   WallMillis wall_now() const override { return environment_->wall_now(); }
   bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
+  api::CommitCopies commit_copies() const override { return environment_->copies; }
   bool must_stop() override;
   // types::WorkMeter::Supervisor
   bool may_go_on(uint64_t) override { return !must_stop(); }

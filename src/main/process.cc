@@ -88,13 +88,20 @@ void add_process_metrics(std::vector<prometheus::MetricFamily>& families, const 
   builder.counter("fluxkv_resp_errors_total", "RESP commands answered with an error.", number(resp.errors));
   builder.counter("fluxkv_resp_protocol_errors_total", "RESP connections closed because of malformed requests.",
                   number(resp.protocol_errors));
-  for (size_t i = 1; i < api::kWaitNames.size(); ++i) {
+  for (size_t i = 1; i < api::kFirstWaitOfNode; ++i) {
     const std::string reason(api::kWaitNames[i]);
     builder.counter("fluxkv_resp_waits_total", "Times that a RESP connection has held its next requests back.",
                     number(resp.usage.waits[i].count), {{"reason", reason}});
     builder.counter("fluxkv_resp_wait_seconds_total",
                     "Time for which RESP connections have held their next requests back.",
                     number(resp.usage.waits[i].micros) / 1e6, {{"reason", reason}});
+  }
+  for (size_t i = api::kFirstWaitOfNode; i < api::kWaitNames.size(); ++i) {
+    const std::string reason(api::kWaitNames[i]);
+    builder.counter("fluxkv_request_waits_total", "Requests that have waited in this node, by their longest wait.",
+                    number(node.waits[i].count), {{"reason", reason}});
+    builder.counter("fluxkv_request_wait_seconds_total", "Time of the longest waits of requests in this node.",
+                    number(node.waits[i].micros) / 1e6, {{"reason", reason}});
   }
   builder.gauge("fluxkv_pubsub_channels", "Channels with subscribers at this node, without shard channels.",
                 number(resp.pubsub.channels));

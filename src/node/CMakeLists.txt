@@ -5,7 +5,7 @@ add_subdirectory(control)
 flux_library(node
   SOURCES
     admin_service.cc busy_notices.cc catalog.cc cluster_clock.cc join.cc lanes.cc migration.cc node_impl.cc node_registry.cc peer_links.cc peer_messages.cc peer_server.cc remote_writes.cc replica_set.cc router.cc
-    group_reads.cc placement.cc readiness.cc router_runs.cc router_transactions.cc upgrader.cc memory_pressure.cc worker.cc clock_watch.cc leader_search.cc disk_keeper.cc eviction_pacer.cc snapshot_transfers.cc snapshots.cc write_run.cc
+    group_reads.cc placement.cc readiness.cc router_runs.cc router_transactions.cc upgrader.cc memory_pressure.cc worker.cc clock_watch.cc leader_search.cc long_entries.cc disk_keeper.cc eviction_pacer.cc snapshot_transfers.cc snapshots.cc write_run.cc
     upkeep/backup_service.cc upkeep/cut_judge.cc upkeep/cutter.cc upkeep/open_bases.cc upkeep/parts.cc upkeep/recovery_service.cc
     upkeep/load_rows.cc upkeep/monitor_service.cc upkeep/removal_notices.cc upkeep/replication_service.cc
     upkeep/key_digests.cc upkeep/restore_service.cc upkeep/scrub_checks.cc upkeep/scrub_repairs.cc upkeep/scrub_scan.cc upkeep/scrub_scheduler.cc

@@ -33,6 +33,7 @@ class ErasingStore final : public api::ScriptStore {
   std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) override { return store_.find_keyspace(name); }
   std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
   WallMillis wall_now() const override { return store_.wall_now(); }
+  api::CommitCopies commit_copies() const override { return store_.commit_copies(); }
 
  private:
   bool exists(api::KeyspaceRef of, std::string_view key) const {

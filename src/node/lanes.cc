@@ -99,6 +99,7 @@ void Lanes::hold(WaitingWrite write, bool is_refused) {
   Lane& state = lanes_.at(order.lane);
   held_bytes_ += write.request.size();
   if (state.held == nullptr) state.held = std::make_unique<std::multimap<uint64_t, WaitingWrite>>();
+  write.waiter.waits.set(api::Wait::kLane, loop_.now());
   state.held->emplace(order.place, std::move(write));
   if (is_refused) {
     state.was_refused = true;

@@ -27,6 +27,7 @@ struct NodeStats {
   SyncStats sync;
   bool log_full = false;
   uint64_t memory_used_bytes = 0;
+  api::WaitUsages<uint64_t> waits = {};  // the longest one of each request
 };
 
 class Node {
@@ -76,6 +77,8 @@ class Node {
   // Sends a request to World::on_door_call of another node. Call it on loop 0, where `done` runs in a later turn. A
   // node that cannot be reached, or is of an older release, fails the call at once; one that hangs, within seconds.
   virtual void call_door(NodeId node, std::string_view request, api::CallDone done) = 0;
+  // The same on any loop. The request arrives after the messages that this loop has sent to the node.
+  virtual void call_door_behind_messages(size_t loop, NodeId node, std::string_view request, api::CallDone done) = 0;
 };
 
 }  // namespace flux::node

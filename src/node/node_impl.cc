@@ -328,7 +328,8 @@ NodeStats NodeImpl::stats() const {
   return {.wal = wal_->stats(),
           .sync = persister_->stats(),
           .log_full = admission_->is_disk_short(),
-          .memory_used_bytes = admission_->memory_used()};
+          .memory_used_bytes = admission_->memory_used(),
+          .waits = admission_->waits().totals()};
 }
 
 void NodeImpl::save_from(size_t worker, size_t home, api::AdminDone done) {
@@ -347,16 +348,23 @@ std::vector<NodeId> NodeImpl::other_nodes() const {
   return others;
 }
 
+static net::CallDone door_answer(env::Loop& loop, api::CallDone done) {
+  return [&loop, done = std::move(done)](const Result<std::string_view>& answer) mutable {
+    std::string_view body = answer.ok() ? *answer : std::string_view();
+    const Status status = answer.ok() ? take_status(body) : answer.status();
+    loop.post([done = std::move(done), result = status.ok() ? Result<std::string>(std::string(body))
+                                                            : status]() mutable { done(std::move(result)); });
+  };
+}
+
 void NodeImpl::call_door(NodeId node, std::string_view request, api::CallDone done) {
   Worker& worker = workers_.at(0);
-  worker.call(
-      node, PeerMessage::kDoor, request,
-      [&loop = worker.loop(), done = std::move(done)](const Result<std::string_view>& answer) mutable {
-        std::string_view body = answer.ok() ? *answer : std::string_view();
-        const Status status = answer.ok() ? take_status(body) : answer.status();
-        loop.post([done = std::move(done), result = status.ok() ? Result<std::string>(std::string(body))
-                                                                : status]() mutable { done(std::move(result)); });
-      });
+  worker.call(node, PeerMessage::kDoor, request, door_answer(worker.loop(), std::move(done)));
+}
+
+void NodeImpl::call_door_behind_messages(size_t loop, NodeId node, std::string_view request, api::CallDone done) {
+  Worker& worker = workers_.at(loop);
+  worker.call(node, PeerMessage::kDoor, request, door_answer(worker.loop(), std::move(done)), net::Channel::kEntries);
 }
 
 void NodeImpl::drain(env::Task done) {

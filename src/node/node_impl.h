@@ -57,6 +57,7 @@ class NodeImpl final : public Node {
   Status close() override;
   std::vector<NodeId> other_nodes() const override;
   void call_door(NodeId node, std::string_view request, api::CallDone done) override;
+  void call_door_behind_messages(size_t loop, NodeId node, std::string_view request, api::CallDone done) override;
 
   // For tests.
   Workers& workers() { return workers_; }

@@ -63,10 +63,11 @@ void PeerLinks::send(GroupId group, const raft::Message& message) {
   transmit(message.to, link, PeerMessage::kRaft, scratch_);
 }
 
-void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
+void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done,
+                     std::optional<net::Channel> channel) {
   Links* links = links_to(peer);
   if (links == nullptr) return done(Status(ErrorCode::kUnavailable, fmt::format("node {} is not known", peer)));
-  transmit(peer, use(peer, *links, channel_of(type)), type, body, std::move(done));
+  transmit(peer, use(peer, *links, channel.value_or(channel_of(type))), type, body, std::move(done));
 }
 
 // These messages may fill half of a link, so that requests still find room.

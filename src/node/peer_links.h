@@ -45,8 +45,9 @@ class PeerLinks {
   // Sends a consensus message. It is dropped if there is no connection.
   void send(GroupId group, const raft::Message& message);
   // Sends a request to another node. `done` gets kUnavailable if the node has not received it, and kUnsupported if its
-  // release does not know the type.
-  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done);
+  // release does not know the type. Without `channel`, the type decides.
+  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done,
+            std::optional<net::Channel> channel = {});
   // Sends a message to those of the nodes that can be reached and do not have too much to take already.
   void multicast(std::span<const NodeId> nodes, std::string_view message);
   // Whether there are links to all nodes, needed or not.

@@ -174,7 +174,11 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
     case PeerMessage::kDisk:
       return on_disk(connection, message);
     case PeerMessage::kBusy:
-      tell_replicas(workers_, {.node = from});
+      if (message.body == kLongEntryNotice) {
+        shared_.admission.grace().note_long_entry(connection->loop().now(), shared_.options.request_timeout.get());
+      } else {
+        tell_replicas(workers_, {.node = from});
+      }
       connection->reply(message.request_id, {});
       return {};
     case PeerMessage::kClock: {

@@ -245,7 +245,7 @@ void RemoteWrites::expire(MonoTime now) {
       const auto at = it++;
       const WriteWaiter& waiter = at->second.pending.waiter;
       const bool queue_advances = waiter.order.lane != 0 && at->first > newest_served_ && now < patient_until_;
-      const bool is_over = std::min(waiter.deadline, at->second.doubt_ends) <= now;
+      const bool is_over = std::min(worker_.admission().grace().end_of(waiter.deadline), at->second.doubt_ends) <= now;
       if (!is_over || (!in_doubt_ && queue_advances)) continue;
       if (is_indeterminate(why.code())) fail_passed(at);
       late.emplace_back(take(writes, at), why);

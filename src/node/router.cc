@@ -123,15 +123,22 @@ size_t Router::bytes_of(const Waiting& waiting) {
 
 void Router::wait(Waiting waiting, uint32_t attempts) {
   const MonoTime now = worker_.loop().now();
-  const bool over = std::visit(Overloaded{[&](WaitingWrite& write) { return write.waiter.deadline <= now; },
-                                          [&](WaitingRead& read) { return read.deadline <= now; }},
-                               waiting.request);
+  const auto begin = [now](auto& waiter) {
+    waiter.waits.set(api::Wait::kRoute, now);
+    return std::pair(waiter.deadline, waiter.waits.longest(now));
+  };
+  const auto [deadline, longest] = std::visit(Overloaded{[&](WaitingWrite& write) { return begin(write.waiter); },
+                                                         [&](WaitingRead& read) { return begin(read); }},
+                                              waiting.request);
+  const bool over = worker_.admission().grace().end_of(deadline) <= now;
   const size_t bytes = bytes_of(waiting);
   if (over || waiting_.size() >= kWaitingMax || waiting_bytes_ + bytes > api::kGroupQueuedBytesMax) {
     const Status why = over ? no_route(worker_.refusal())
                             : Status(ErrorCode::kOverloaded, "too many requests are waiting for a group");
+    const api::Stages stages{.wait = worker_.admission().waits().count(longest)};
     return std::visit(Overloaded{[&](WaitingWrite& write) {
-                                   answer_later(worker_.loop(), std::move(write.waiter.done), {.status = why});
+                                   answer_later(worker_.loop(), std::move(write.waiter.done),
+                                                {.status = why, .stages = stages});
                                  },
                                  [&](WaitingRead& read) { answer_later(worker_.loop(), std::move(read.done), why); }},
                       waiting.request);
@@ -569,7 +576,7 @@ void Router::send_to_peer(GroupId group, WaitingRead read) {
     bool over = false;
     std::shared_ptr<api::ReadDone> first = nullptr;  // after the silence: it is empty once somebody has answered
   };
-  const Micros left = std::max(read.deadline - worker_.loop().now(), Micros(0));
+  const Micros left = std::max(worker_.admission().grace().end_of(read.deadline) - worker_.loop().now(), Micros(0));
   const Micros patience =
       std::min(left, worker_.options().election_timeout_min * (1 << std::min(read.attempts, 4U)) +
                          3 * worker_.distances().farthest() + (read.awaits() ? api::kAwaitMax : Millis(0)));

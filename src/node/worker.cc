@@ -401,6 +401,7 @@ void Worker::on_tick() {
   if (parts_.is_first() && (ticks_ % kClockTicks == 0 || has_started)) clocks_.compare();
   if (ticks_ % kSecondTicks == 0) leader_search_.maintain();
   if (ticks_ % kQuietTicks == 0) snapshots_.free_disk_if_quiet();
+  long_entries_.look();
   for (Replica* replica : std::exchange(holding_requests_, {})) {
     replica->record().holds_requests = false;
     if (replica->requests() == 0) continue;

@@ -19,6 +19,7 @@
 #include "node/disk_keeper.h"
 #include "node/eviction_pacer.h"
 #include "node/leader_search.h"
+#include "node/long_entries.h"
 #include "node/placement.h"
 #include "node/routing.h"
 #include "node/snapshot_transfers.h"
@@ -65,8 +66,9 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
 
   // --- Peers
   // Sends a request to another node; see PeerLinks::call.
-  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done) {
-    peers_.call(peer, type, body, std::move(done));
+  void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done,
+            std::optional<net::Channel> channel = {}) {
+    peers_.call(peer, type, body, std::move(done), channel);
   }
   // See Node::multicast.
   void multicast(std::span<const NodeId> nodes, std::string_view message) { peers_.multicast(nodes, message); }
@@ -189,6 +191,7 @@ class Worker final : public ReplicaHost, public ReconcilerHost {
   EvictionPacer eviction_{parts_};
   ClockWatch clocks_{parts_};
   LeaderSearch leader_search_{parts_};
+  LongEntries long_entries_{parts_};
   MonoTime copies_from_;
   raft::Distances distances_;
   bool low_traffic_ = false;  // the worker has many replicas, which therefore send fewer messages

@@ -26,7 +26,8 @@ void RequestLog::finished(const api::FinishedRequest& request) {
                         .queued = between(request.began, stages.asked),
                         .synced = between(stages.asked, stages.synced),
                         .replicated = between(stages.asked, stages.decided),
-                        .answered = between(stages.decided, request.ended)};
+                        .answered = between(stages.decided, request.ended),
+                        .wait = stages.wait};
   const std::lock_guard lock(mutex_);
   slow.id = next_id_++;
   slow_.push_front(std::move(slow));

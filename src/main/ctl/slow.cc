@@ -27,7 +27,8 @@ std::vector<std::string> row_of(const admin::SlowRequests::Request& request) {
           millis(slow.queued),
           millis(slow.synced),
           millis(slow.replicated),
-          millis(slow.answered)};
+          millis(slow.answered),
+          request.wait.empty() ? "-" : fmt::format("{}:{}", request.wait, millis(Micros(slow.wait.micros)))};
 }
 
 Status print_slow(const Common& common, size_t count) {
@@ -53,7 +54,8 @@ Status print_slow(const Common& common, size_t count) {
   } else if (all.requests.empty()) {
     fmt::print("No request was slow{}.\n", silent.empty() ? "" : " at the nodes that have answered");
   } else {
-    Rows rows = {{"TIME", "NODE", "DOOR", "COMMAND", "KEY", "OUTCOME", "MS", "QUEUE", "SYNC", "REPLICATE", "ANSWER"}};
+    Rows rows = {
+        {"TIME", "NODE", "DOOR", "COMMAND", "KEY", "OUTCOME", "MS", "QUEUE", "SYNC", "REPLICATE", "ANSWER", "WAIT"}};
     for (const auto& request : all.requests) rows.push_back(row_of(request));
     print_table(rows);
   }

@@ -12,7 +12,9 @@
 
 #include "base/status.h"
 #include "base/types.h"
+#include "node/replica/grace.h"
 #include "node/replica/quota_account.h"
+#include "node/replica/wait_counts.h"
 #include "node/storage/disk_budget.h"
 
 namespace flux::node {
@@ -35,6 +37,8 @@ class Admission {
   // The node's replica of group 0 has stopped, so the node learns no decision of the controller.
   void set_lacks_controller(bool lacks) { lacks_controller_ = lacks; }
 
+  WaitCounts& waits() { return waits_; }
+  Grace& grace() { return grace_; }
   Quotas& quotas() { return quotas_; }
   const Quotas& quotas() const { return quotas_; }
   uint64_t memory_used() const { return memory_used_; }
@@ -97,6 +101,8 @@ class Admission {
   std::atomic<MonoTime> some_peer_short_until_ = MonoTime();
   mutable std::mutex mutex_;
   std::map<NodeId, ShortPeer> short_peers_;  // guarded by mutex_
+  WaitCounts waits_;
+  Grace grace_;
   Quotas quotas_;
 };
 

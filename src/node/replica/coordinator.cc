@@ -47,8 +47,13 @@ Status why_late(const TxnJob& job) {
 
 }  // namespace
 
-MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options) {
-  return waiter.deadline - options.request_timeout.get() / 10;
+MonoTime end_of_patience(const WriteWaiter& waiter, TxnHost& host) {
+  return host.admission().grace().end_of(waiter.deadline) - host.replica_options().request_timeout.get() / 10;
+}
+
+// It leaves time for the commit.
+MonoTime end_of_slow_run(const WriteWaiter& waiter, TxnHost& host) {
+  return host.admission().grace().end_of(waiter.deadline) - host.replica_options().request_timeout.get() / 5;
 }
 
 Status locked_for_too_long() {
@@ -89,6 +94,7 @@ void Coordinator::add(WaitingWrite write, std::string request) {
   bytes_ += api::queued_bytes(job.program->bytes.size());
   job.write.waiter.allow_time_for(job.program->bytes.size(), host_.replica_options().request_timeout);
   if (job.lane() != 0) ++lanes_[job.lane()];
+  job.write.waiter.waits.set(api::Wait::kLock, host_.loop().now());
   if (!status.ok()) return fail(job, status);
   if (flushes_all(job.program->request.commands)) job.catch_up = CatchUp::kWanted;
   queue_.push_back(std::move(job));
@@ -125,7 +131,8 @@ void Coordinator::fail(TxnJob& job, const Status& why) {
   WaitingWrite write = release(job);
   write.waiter.slot.free();
   if (why.code() == ErrorCode::kWrongShard && write.waiter.may_reroute) return writes_.send_elsewhere(std::move(write));
-  answer_later(host_.loop(), std::move(write.waiter.done), {.status = why});
+  answer_later(host_.loop(), std::move(write.waiter.done),
+               {.status = why, .stages = {.wait = count_wait(write.waiter, host_)}});
 }
 
 void Coordinator::put_back(std::vector<TxnJob>& jobs, size_t from) {
@@ -211,6 +218,7 @@ void Coordinator::ask(TxnBatch& batch) {
   batch.phase = Phase::kLocking;
   batch.since = host_.loop().now();
   batch.first_answer_after.reset();
+  for (TxnJob& job : batch.jobs) job.write.waiter.waits.set(api::Wait::kLock, batch.since);
   Result<std::vector<TxnBatch::Question>> questions = batch.take_questions();
   if (!questions.ok()) {
     // A node that has just started may lead before it knows any keyspace. Such attempts prove nothing.
@@ -276,12 +284,16 @@ void Coordinator::run(TxnBatch& batch) {
   ++batch.runs;
   TxnWork& work = *batch.work();
   work.programs.clear();
-  for (const TxnJob& job : batch.jobs) work.programs.push_back(job.program);
+  for (TxnJob& job : batch.jobs) {
+    work.programs.push_back(job.program);
+    job.write.waiter.waits.set(api::Wait::kNone, host_.loop().now());
+  }
   const ReplicaOptions& options = host_.replica_options();
   const TxnWork::Limits limits{.until = host_.loop().precise_now() + kEntryOnLoopMax,
                                .time_max = kScriptOnLoopMax,
                                .steps_max = options.script_steps_on_loop_max,
                                .is_out_of_memory = !replica_.may_grow(),
+                               .copies = commit_copies(),
                                .waits_for_keyspaces = batch.failures < kUnownedAttemptsMax};
   if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits);
   const env::ScopedActivity activity(host_.loop(), {"running transactions", replica_.id()});
@@ -295,8 +307,7 @@ void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
   const ReplicaOptions& options = host_.replica_options();
   limits.is_on_thread = true;
   limits.steps_max = options.script_steps_max;
-  const MonoTime until =
-      batch.jobs.front().write.waiter.deadline - options.request_timeout.get() / 5;  // time for the commit
+  const MonoTime until = end_of_slow_run(batch.jobs.front().write.waiter, host_);
   const auto ran = std::make_shared<TxnRun>();
   auto task = [ran, limits, until, work = batch.work(), &loop = host_.loop(), &engine = replica_.engine(),
                make_engine = host_.scripting().make_engine]() mutable {
@@ -526,7 +537,7 @@ bool Coordinator::kill_scripts() {
 // --- Time ------------------------------------------------------------------------------------------------------------
 
 bool Coordinator::is_late(const TxnJob& job) const {
-  return host_.loop().now() >= end_of_patience(job.write.waiter, host_.replica_options());
+  return host_.loop().now() >= end_of_patience(job.write.waiter, host_);
 }
 
 void Coordinator::tick() {

@@ -24,7 +24,14 @@
 namespace flux::node {
 
 // The time at which a request that waits for locks fails. Its sender then still hears that nothing has happened.
-MonoTime end_of_patience(const WriteWaiter& waiter, const ReplicaOptions& options);
+MonoTime end_of_patience(const WriteWaiter& waiter, TxnHost& host);
+// Counts the longest wait of a write that is answered now, and returns it.
+inline api::Waited count_wait(const WriteWaiter& waiter, TxnHost& host) {
+  return waiter.waits.has_waited() ? host.admission().waits().count(waiter.waits.longest(host.loop().now()))
+                                   : api::Waited();
+}
+// When a script on its thread has to stop.
+MonoTime end_of_slow_run(const WriteWaiter& waiter, TxnHost& host);
 Status locked_for_too_long();
 
 class Coordinator {
@@ -61,6 +68,9 @@ class Coordinator {
   // The requests that are here.
   size_t count() const { return count_; }
   bool may_grow() const { return replica_.may_grow(); }
+  api::CommitCopies commit_copies() const {
+    return {static_cast<uint32_t>(replica_.core().membership().voters.size() / 2), replica_.facts.syncs_log};
+  }
   bool has_lane(uint64_t lane) const { return lanes_.contains(lane); }
   const api::TxnCounts& counts() const { return counts_; }
 

@@ -145,6 +145,7 @@ void ReadPath::on_read_result(raft::ReadResult& result) {
     if (!reads.empty()) note_confirmed(result.index, asked_at);
     for (WaitingRead& read : reads) {
       read.stages = {.asked = asked_at, .synced = {}, .decided = host_.loop().now()};
+      read.waits.set(api::Wait::kNone, asked_at);
     }
     rhythm_.answered(host_.loop().now(), reads.size());
     return queue_.add_confirmed(result.index, std::move(reads));
@@ -167,12 +168,20 @@ void ReadPath::retry_read(WaitingRead read, const Status& why) {
     return read.done({.status = why});
   }
   if (replica_.is_retiring) return send_elsewhere(std::move(read));
+  read.waits.set(api::Wait::kLeader, host_.loop().now());
   queue_.add_pending(std::move(read));
   replica_.wake();
 }
 
+api::Stages ReadPath::stages_of(const WaitingRead& read) {
+  api::Stages stages = read.stages;
+  if (read.waits.has_waited()) stages.wait = host_.admission().waits().count(read.waits.longest(host_.loop().now()));
+  return stages;
+}
+
 void ReadPath::fail_late(MonoTime now, const Status& no_leader) {
-  for (WaitingRead& read : queue_.take_late_unconfirmed(now)) read.done({.status = no_leader});
+  for (WaitingRead& read : queue_.take_late_unconfirmed(now))
+    read.done({.status = no_leader, .stages = stages_of(read)});
   for (WaitingRead& read :
        queue_.take_late_confirmed(now, replica_.install ? Index() : state_machine_.applied().index)) {
     if (read.feed() != nullptr) {
@@ -276,7 +285,7 @@ bool ReadPath::serve_together(std::span<WaitingRead> reads) {
   for (size_t i = 0; i < reads.size(); ++i) {
     reply.items = std::span(outcome_.items).subspan(i, 1);
     set_served(reply, reads[i].consistency);
-    reply.stages = reads[i].stages;
+    reply.stages = stages_of(reads[i]);
     served_bytes_ += outcome_.items[i].value.size();
     reads[i].slot.free();
     reads[i].done(reply);
@@ -372,7 +381,7 @@ api::ReadReply ReadPath::reply_for(const WaitingRead& read) {
   api::ReadReply reply = reply_now();
   reply.position.version = std::min(reply.position.version, read_version_max_);
   set_served(reply, read.consistency);
-  reply.stages = read.stages;
+  reply.stages = stages_of(read);
   return reply;
 }
 
@@ -495,13 +504,14 @@ void ReadPath::serve_under_locks(WaitingRead read, Version met_at) {
     if (!read.awaits() && (is_joint || met.has_due_key)) return read_as_program(std::move(read));
     if (get == nullptr && met.oldest > met_at && has_due_locked_key(state_machine_, request.keyspace, host_.wall_now()))
       met_at = state_machine_.last_version();
-    if (met.oldest <= met_at &&
-        read.deadline <= host_.loop().now() + host_.replica_options().request_timeout.get() / 10) {
+    if (met.oldest <= met_at && host_.admission().grace().end_of(read.deadline) <=
+                                    host_.loop().now() + host_.replica_options().request_timeout.get() / 10) {
       read.slot.free();
       return read.done({.status = locked_for_too_long()});
     }
     if (met.oldest <= met_at) {
       FLUX_PROBE("a read waits for a lock");
+      read.waits.set(api::Wait::kLock, host_.loop().now());
       return queue_.add_locked({.met_at = met_at, .read = std::move(read)});
     }
   }

@@ -53,7 +53,9 @@ class ReadPath {
 
   // --- At intervals
   void fail_late(MonoTime now, const Status& no_leader);
-  void put_off_deadlines(MonoTime earliest) { queue_.put_off_deadlines(earliest); }
+  void put_off_deadlines(MonoTime earliest, std::optional<MonoTime> paused) {
+    queue_.put_off_deadlines(earliest, paused);
+  }
   void retry_pending() {
     if (queue_.retry_pending()) replica_.wake();
   }
@@ -105,6 +107,8 @@ class ReadPath {
   void retry_read(WaitingRead read, const Status& why);
   // Whether the read in outcome_ is one of a feed that has nothing to tell yet.
   bool must_wait_for_feed(const WaitingRead& read);
+  // For its reply.
+  api::Stages stages_of(const WaitingRead& read);
   void end_feed_wait(WaitingRead read);
   void move_clock(const kv::ShardCommand& command = kv::EndFeed{.keyspace = KeyspaceId()});
   void commit_expiry_then_read(const std::vector<kv::Overdue>& overdue, WaitingRead read);

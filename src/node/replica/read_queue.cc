@@ -93,11 +93,14 @@ bool ReadQueue::retry_pending() {
   return true;
 }
 
-void ReadQueue::put_off_deadlines(MonoTime earliest) {
-  const auto put_off = [earliest](WaitingRead& read) {
-    if (read.feed() == nullptr) read.deadline = std::max(read.deadline, earliest);
+void ReadQueue::put_off_deadlines(MonoTime earliest, std::optional<MonoTime> paused) {
+  const auto put_off = [&](WaitingRead& read) {
+    if (read.feed() != nullptr) return;
+    read.deadline = std::max(read.deadline, earliest);
+    if (paused) read.waits.set(api::Wait::kLongEntry, *paused);
   };
   for (auto& [fetch, reads] : fetching_) std::ranges::for_each(reads, put_off);
+  for (auto& [ticket, asked] : asked_) std::ranges::for_each(asked.reads, put_off);
   for (auto& [index, confirmed] : confirmed_) std::ranges::for_each(confirmed.reads, put_off);
   for (Locked& each : locked_) put_off(each.read);
 }

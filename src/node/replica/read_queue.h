@@ -64,7 +64,8 @@ class ReadQueue {
   // All pending reads become new ones. Returns whether there were any.
   bool retry_pending();
   // Gives the reads that wait for the state machine at least this deadline. Those of feeds want to end early.
-  void put_off_deadlines(MonoTime earliest);
+  // `paused`: the present time, if an entry of this replica is paused; the requests wait for that.
+  void put_off_deadlines(MonoTime earliest, std::optional<MonoTime> paused);
   // The reads in stages fetching, asked and pending whose deadline has passed.
   std::vector<WaitingRead> take_late_unconfirmed(MonoTime now);
   // The reads in stage confirmed whose deadline has passed.

@@ -155,10 +155,12 @@ void Replica::offer(OfferedSnapshot snapshot) {
 }
 
 void Replica::expire_requests(MonoTime now) {
-  if (context_.has_paused_entry) {
-    const MonoTime earliest = now + host_.replica_options().request_timeout.get() / kGraceShare;
-    writes_.put_off_deadlines(earliest);
-    reads_.put_off_deadlines(earliest);
+  const Micros for_own_entry = host_.replica_options().request_timeout.get() / kGraceShare;
+  if (const MonoTime earliest = host_.admission().grace().end_of(context_.has_paused_entry ? now + for_own_entry : now);
+      earliest > now) {
+    const std::optional<MonoTime> paused = context_.has_paused_entry ? std::optional(now) : std::nullopt;
+    writes_.put_off_deadlines(earliest, paused);
+    reads_.put_off_deadlines(earliest, paused);
   }
   const std::string refusal = host_.refusal();
   const Status unavailable(ErrorCode::kUnavailable,

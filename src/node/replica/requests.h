@@ -70,6 +70,7 @@ struct WriteWaiter {
   uint64_t number = 0;
   InLane order;
   ExpectedWork work;
+  api::WaitClock waits = {};
   api::SharedText script_head = {};  // if set, the last command of the request is a script that lacks this head
 
   // Puts the deadline off by api::extra_time_for(), less what it has got before.
@@ -166,6 +167,7 @@ struct WaitingRead : api::OwnedRead {
   bool is_long = false;      // it has taken too long for the loop
   uint32_t attempts = 0;
   api::Stages stages;
+  api::WaitClock waits;
   RequestSlots::Slot slot;  // while the read waits in a replica
   MonoTime watches_until;   // see ReadQueue::add_watching()
   // The read waits only for deadlines up to this time. The fields of a hash may expire faster than a commit takes.

@@ -28,6 +28,7 @@ struct ScriptRun {
   MonoTime until;
   uint64_t steps = 0;
   bool is_out_of_memory = false;
+  api::CommitCopies copies;
   const std::atomic<bool>* is_killed = nullptr;
 
   Result<kv::Evaluation> evaluate(kv::Speculation& speculation, const api::DecodedRequest& request,
@@ -36,7 +37,7 @@ struct ScriptRun {
     const auto wall_now = [this] {
       return wall_of(stamp) + static_cast<uint64_t>((loop.precise_now() - stamped) / Millis(1));
     };
-    return speculation.evaluate(request, {engine, stops, wall_now, is_out_of_memory});
+    return speculation.evaluate(request, {engine, stops, wall_now, is_out_of_memory, copies});
   }
   Status try_out(kv::Speculation& speculation, const api::DecodedRequest& request) {
     struct Watch final : types::WorkMeter::Supervisor {
@@ -203,7 +204,7 @@ bool ScriptStage::stage(Batch& batch, std::string_view bytes, WriteWaiter& waite
   return request_.link ? stage_link(batch, bytes, waiter) : stage_decoded(batch, bytes, waiter);
 }
 
-// The next link is expected only once this one is in the entry, and will not be refused there for its shard.
+// The next link is expected only once this one is in the entry, and will not be refused there as a whole.
 bool ScriptStage::stage_link(Batch& batch, std::string_view bytes, WriteWaiter& waiter) {
   const api::ChainLink link = *request_.link;
   const uint64_t lane = waiter.order.lane;
@@ -215,7 +216,7 @@ bool ScriptStage::stage_link(Batch& batch, std::string_view bytes, WriteWaiter& 
     return refuse(waiter, api::out_of_turn());
   }
   if (!batch.catch_up(host_.loop())) return false;
-  const bool is_served = batch.speculation.serves(request_);
+  const bool is_served = batch.speculation.admits(request_);
   const size_t taken = batch.staged.asked.waiters.size();
   if (!stage_decoded(batch, bytes, waiter)) return false;
   if (is_served && batch.staged.asked.waiters.size() > taken) chains_.note_taken(lane, link, work_bytes);
@@ -251,7 +252,7 @@ bool ScriptStage::stage_decoded(Batch& batch, std::string_view bytes, WriteWaite
                      kv::Evaluation::without_effects({.results = {{.applied = has_killed}}}, request_.origin));
   }
   if (batch.finished != nullptr && batch.finished->number == waiter.number) return take_finished(batch, bytes, waiter);
-  if (waiter.deadline <= batch.began) {
+  if (host_.admission().grace().end_of(waiter.deadline) <= batch.began) {
     return refuse(waiter,
                   {ErrorCode::kOverloaded, "the request has waited too long for other scripts; nothing was done"});
   }
@@ -296,7 +297,8 @@ bool ScriptStage::run_on_loop(Batch& batch, std::string_view bytes, WriteWaiter&
                 .stamped = batch.began,
                 .until = host_.loop().precise_now() + kScriptOnLoopMax,
                 .steps = host_.replica_options().script_steps_on_loop_max,
-                .is_out_of_memory = !coordinator_.may_grow()};
+                .is_out_of_memory = !coordinator_.may_grow(),
+                .copies = coordinator_.commit_copies()};
   Result<kv::Evaluation> evaluation = run.evaluate(batch.speculation, request_, engine);
   const auto has_latch = [&](std::string_view key) {
     return latches_all_ || latches_.contains(api::encoded_key(request_.keyspace, key));
@@ -336,9 +338,10 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
   const ScriptRun limits{.loop = host_.loop(),
                          .stamp = batch.stamp,
                          .stamped = batch.began,
-                         .until = waiter.deadline - options.request_timeout.get() / 5,  // leaves time for the commit
+                         .until = end_of_slow_run(waiter, host_),
                          .steps = options.script_steps_max,
                          .is_out_of_memory = !coordinator_.may_grow(),
+                         .copies = coordinator_.commit_copies(),
                          .is_killed = &running_->is_killed};
   auto locks = std::make_unique<kv::Locks>();
   for (const auto& [id, lock] : state_machine_.locks().all()) locks->add(lock);
@@ -410,7 +413,8 @@ bool ScriptStage::needs_claims(const kv::Evaluation& evaluation) const {
 
 bool ScriptStage::refuse(WriteWaiter& waiter, Status why) {
   waiter.slot.free();
-  answer_later(host_.loop(), std::move(waiter.done), {.status = std::move(why)});
+  answer_later(host_.loop(), std::move(waiter.done),
+               {.status = std::move(why), .stages = {.wait = count_wait(waiter, host_)}});
   return true;
 }
 
@@ -420,6 +424,7 @@ bool ScriptStage::refuse(WriteWaiter& waiter, Status why) {
 bool ScriptStage::keep_latched(std::string_view bytes, WriteWaiter& waiter) {
   latch(request_);
   if (waiter.order.lane != 0) latched_lanes_.insert(waiter.order.lane);
+  waiter.waits.set(api::Wait::kSlowScript, host_.loop().now());
   writes_.add_latched({.request = std::string(bytes), .waiter = std::move(waiter)});
   return true;
 }

@@ -96,7 +96,7 @@ bool ScriptStage::wait_for_locks(const Footprint& footprint, std::string_view by
   const LockQueue::Conflicts conflicts = locks_.conflicts_of(footprint, waiter.number);
   if (!conflicts.any && !is_behind) return false;
   const MonoTime now = host_.loop().now();
-  if (now >= end_of_patience(waiter, host_.replica_options())) {
+  if (now >= end_of_patience(waiter, host_)) {
     locks_.forget_age(waiter.number);
     return refuse(waiter, locked_for_too_long());
   }
@@ -112,6 +112,7 @@ bool ScriptStage::wait_for_locks(const Footprint& footprint, std::string_view by
   // A write that only follows its connection has no footprint yet: one lock must not spread to the keys of others.
   conflicts.any ? locks_.add_waiter(footprint, waiter.number, now) : locks_.add_waiter({}, waiter.number, now);
   if (lane != 0) latched_lanes_.insert(lane);
+  waiter.waits.set(api::Wait::kLock, now);
   writes_.add_latched({.request = std::string(bytes), .waiter = std::move(waiter)});
   return true;
 }

@@ -51,8 +51,9 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
       return program->time +
              (limits.is_on_thread ? static_cast<uint64_t>((loop.precise_now() - began) / Millis(1)) : 0);
     };
-    Result<api::WriteReply> reply = batch.run(program->request, {scripts, must_stop, wall_now, limits.is_out_of_memory},
-                                              program->seed, program->client);
+    Result<api::WriteReply> reply =
+        batch.run(program->request, {scripts, must_stop, wall_now, limits.is_out_of_memory, limits.copies},
+                  program->seed, program->client);
     ran.has_missed = data.miss_count() > 0;
     if (ran.has_missed) continue;  // only to find more misses
     ran.lacks_keyspace = limits.waits_for_keyspaces && batch.has_missed_keyspace();

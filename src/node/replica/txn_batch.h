@@ -68,6 +68,7 @@ struct TxnWork {
     uint64_t steps_max = 0;                 // likewise
     bool is_on_thread = false;
     bool is_out_of_memory = false;
+    api::CommitCopies copies = {};
     bool waits_for_keyspaces = false;
   };
   TxnRun run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused);

@@ -217,8 +217,11 @@ void WritePath::route(WaitingWrite write) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
       const api::DecodedRequest& proposal = state_machine_.proposal();
-      if (!gate_.is_open() && !gate_.lets_pass(proposal.view(), write.waiter, host_.loop().now()))
+      if (!gate_.is_open() && !gate_.lets_pass(proposal.view(), write.waiter, host_.loop().now())) {
+        write.waiter.waits.set(api::Wait::kBlockedClients, host_.loop().now());
         return queue_.add_deferred(std::move(write));
+      }
+      write.waiter.waits.set(api::Wait::kNone, host_.loop().now());
       if (api::is_txn_step(write.request) && take_step(write)) return;
       if (const Status fits = estimate_work(proposal.view(), proposal.is_run, write.waiter.work); !fits.ok())
         return refuse(std::move(write.waiter), fits);
@@ -237,6 +240,7 @@ void WritePath::route(WaitingWrite write) {
   }
   const NodeId leader = core().leader();
   if (wait || leader == kNobody || leader == core().id()) return keep_pending(std::move(write));
+  write.waiter.waits.set(api::Wait::kNone, host_.loop().now());
   forward(std::move(write));
 }
 
@@ -306,6 +310,7 @@ void WritePath::send_elsewhere(WaitingWrite write) {
 void WritePath::keep_pending(WaitingWrite write) {
   if (replica_.is_retiring) return send_elsewhere(std::move(write));
   FLUX_PROBE("a write waits for a leader");
+  write.waiter.waits.set(api::Wait::kLeader, host_.loop().now());
   queue_.add_pending(std::move(write));
   replica_.wake();
 }
@@ -328,17 +333,20 @@ void WritePath::retry_pending() {
 
 // Entries for which there is no room wait until earlier ones are committed. A replica that does not lead proposes them
 // all the same: the core refuses them, and their requests find another way.
-bool WritePath::has_room_for_next() const {
+api::Wait WritePath::wait_of_next() const {
+  using enum api::Wait;
   // Programs that are being confirmed may have to run again, and must not see later writes then.
-  if (!queue_.has_gathered() || is_confirming_scripts_) return false;
-  // Scripts read the state that their entry will find.
-  const bool has_room = scripts_.wants_next() ? replica_.is_readable() && core().applied_index() == core().last_index()
-                                              : core().has_room_for(queue_.next_entry_bytes());
+  if (is_confirming_scripts_) return kQuorum;
+  if (!core().may_propose().ok()) return kNone;  // the core will refuse the entry, and its writes go elsewhere
+  if (committed_.engine_wait()) return kEngine;
+  if (waits_for_copies()) return kMemory;
+  if (evictor_.is_behind() && waits_for_eviction()) return kEviction;
   // On a short disk, only deletions are gathered.
   const uint64_t kept = host_.admission().is_disk_short() ? kRoomForOtherLeaders : kRoomForDeletions;
-  const bool waits = committed_.engine_wait() || waits_for_copies() || (evictor_.is_behind() && waits_for_eviction()) ||
-                     !log_.has_room(queue_.next_entry_bytes(), kept);
-  return (has_room && !waits) || !core().may_propose().ok();
+  if (!log_.has_room(queue_.next_entry_bytes(), kept)) return kDisk;
+  if (!scripts_.wants_next()) return core().has_room_for(queue_.next_entry_bytes()) ? kNone : kQuorum;
+  // Scripts read the state that their entry will find.
+  return replica_.is_readable() && core().applied_index() == core().last_index() ? kNone : kEarlierEntries;
 }
 
 // A copy is small when it arrives, and passes the memory limit then. So only a few may be under way.
@@ -378,6 +386,8 @@ void WritePath::propose(MonoTime now, ProposedEntry asked, SharedBytes entry) {
   rhythm_.begun(host_.loop().now());
   const uint64_t ticket = replica_.new_ticket();
   asked.stages.asked = host_.loop().now();
+  asked.stages.wait = entry_waits_.longest(now);
+  for (WriteWaiter& waiter : asked.waiters) waiter.waits.set(api::Wait::kNone, now);
   queue_.add_proposed(ticket, std::move(asked));
   core().step(now, raft::Proposal{.ticket = ticket, .data = std::move(entry)});
 }

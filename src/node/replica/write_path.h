@@ -58,7 +58,10 @@ class WritePath {
   void propose_gathered(MonoTime now) {
     if (queue_.has_latched() && !core().may_propose().ok()) scripts_.abandon();
     if (may_retry_deferred()) retry_deferred();
-    while (may_propose_next() && propose_next(now)) continue;
+    bool has_proposed = false;
+    for (bool goes_on = true; goes_on && may_propose_next(); has_proposed = true) goes_on = propose_next(now);
+    if (has_proposed) entry_waits_ = {};
+    entry_waits_.set(queue_.has_gathered() ? wait_of_next() : api::Wait::kNone, now);
   }
   bool may_retry_deferred() const {
     return queue_.has_deferred() && (gate_.may_have_opened() || !core().may_propose().ok());
@@ -68,7 +71,7 @@ class WritePath {
     return (rhythm_.is_beat() || queue_.is_next_entry_full() || !core().may_propose().ok()) && has_room_for_next();
   }
   // Whether the next gathered entry may be given to the core.
-  bool has_room_for_next() const;
+  bool has_room_for_next() const { return queue_.has_gathered() && wait_of_next() == api::Wait::kNone; }
   void on_proposal_result(raft::ProposalResult& result);
   void note_synced(Index index) { queue_.appended().note_synced(index, host_.loop().now()); }
   // The requests and nodes that need the replies of an entry.
@@ -100,7 +103,9 @@ class WritePath {
   // --- Deadlines. Call the first two at intervals, and then retry_pending().
   void fail_late_unproposed(MonoTime now, const Status& no_leader);
   void fail_late_proposed(MonoTime now);
-  void put_off_deadlines(MonoTime earliest) { queue_.put_off_deadlines(earliest); }
+  void put_off_deadlines(MonoTime earliest, std::optional<MonoTime> paused) {
+    queue_.put_off_deadlines(earliest, paused);
+  }
   // Tries pending requests again. Those that cannot be sent yet become pending again.
   void retry_pending();
 
@@ -171,6 +176,8 @@ class WritePath {
   // Whether the next entry must wait until the memory of earlier copies is known. REQUIRES: there is one.
   bool waits_for_copies() const;
   // Returns false if the next entry must wait for another turn.
+  // Why the next entry must wait. REQUIRES: there is one.
+  api::Wait wait_of_next() const;
   bool propose_next(MonoTime now);
   void propose(MonoTime now, ProposedEntry asked, SharedBytes entry);
   void stage_scripts(MonoTime now, Version stamp);
@@ -196,8 +203,8 @@ class WritePath {
   void take_lost_forwarded(Term applied, std::vector<WaitingWrite>& lost);
   // Sends writes again that will never be applied.
   void repeat(std::vector<WaitingWrite> lost);
-  static void fail(std::vector<WriteWaiter> waiters, const Status& status);
-  static void fail_unknown(std::vector<WriteWaiter> waiters);
+  void fail(std::vector<WriteWaiter> waiters, const Status& status);
+  void fail_unknown(std::vector<WriteWaiter> waiters);
 
   ReplicaContext& replica_;
   ReplicaHost& host_;
@@ -226,6 +233,7 @@ class WritePath {
   Resolver resolver_{host_, replica_};
   Coordinator coordinator_;
   ScriptStage scripts_;
+  api::WaitClock entry_waits_;  // of the next gathered entry
   bool is_confirming_scripts_ = false;
   std::vector<Answer> answers_;
   std::vector<api::Command> commands_;  // memory that is reused

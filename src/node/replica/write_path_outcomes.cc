@@ -68,6 +68,7 @@ void WritePath::on_forward_result(Term term, uint64_t number, const Result<std::
   } else {
     if (reply.status.ok()) queue_.note_forwarded_served(write->waiter);
     write->waiter.slot.free();
+    reply.stages.wait = count_wait(write->waiter, host_);
     write->waiter.done(std::move(reply));
   }
   if (held_back && !holds_writes_back()) retry_pending();
@@ -124,6 +125,10 @@ void WritePath::answer_writes(const Entry& entry, std::vector<api::WriteReply>& 
       continue;
     }
     replies[i].stages = stages;
+    if (waiters[i].waits.has_waited() || stages.wait.why != api::Wait::kNone) {
+      const api::Waited wait = longer(waiters[i].waits.longest(stages.decided), stages.wait);
+      replies[i].stages.wait = host_.admission().waits().count(wait);
+    }
     replica_.stamp(replies[i]);
     answers_.emplace_back(std::move(waiters[i].done), std::move(replies[i]));
   }
@@ -169,6 +174,7 @@ void WritePath::answer_forwarded(const Entry& entry, std::span<api::WriteReply> 
     } else {
       if (reply.status.ok()) queue_.note_forwarded_served(write->waiter);
       replica_.stamp(reply);
+      reply.stages.wait = count_wait(write->waiter, host_);
       answers_.push_back({.done = std::move(write->waiter.done), .reply = std::move(reply)});
     }
   }
@@ -250,7 +256,9 @@ void WritePath::fail(std::vector<WriteWaiter> waiters, const Status& status) {
   for (WriteWaiter& waiter : waiters) {
     if (!waiter.done) continue;
     waiter.slot.free();
-    waiter.done({.status = status});
+    const MonoTime now = host_.loop().now();
+    const api::Waited wait = longer(waiter.waits.longest(now), entry_waits_.longest(now));
+    waiter.done({.status = status, .stages = {.wait = host_.admission().waits().count(wait)}});
   }
 }
 

@@ -199,8 +199,11 @@ void WriteQueue::extend_deadlines(MonoTime deadline) {
   });
 }
 
-void WriteQueue::put_off_deadlines(MonoTime earliest) {
-  for_each_in_line([earliest](WriteWaiter& waiter) { waiter.deadline = std::max(waiter.deadline, earliest); });
+void WriteQueue::put_off_deadlines(MonoTime earliest, std::optional<MonoTime> paused) {
+  for_each_in_line([&](WriteWaiter& waiter) {
+    waiter.deadline = std::max(waiter.deadline, earliest);
+    if (paused) waiter.waits.set(api::Wait::kLongEntry, *paused);
+  });
 }
 
 void WriteQueue::put_off_forwarded_transactions(MonoTime now, Micros timeout) {

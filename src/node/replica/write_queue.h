@@ -107,7 +107,8 @@ class WriteQueue {
   // the last call get at least this deadline.
   void extend_deadlines(MonoTime deadline);
   // Gives all writes at least this deadline, except those whose answer was lost.
-  void put_off_deadlines(MonoTime earliest);
+  // `paused`: the present time, if an entry of this replica is paused; the requests wait for that.
+  void put_off_deadlines(MonoTime earliest, std::optional<MonoTime> paused);
   // Gives late transactions over groups more time, unless their answer was lost. Only the leader knows how much they
   // have to do, and it answers by its own deadline.
   void put_off_forwarded_transactions(MonoTime now, Micros timeout);

@@ -13,7 +13,7 @@ class PendingReplies : public SessionTest {
 };
 
 TEST_F(PendingReplies, each_reason_holds_later_requests_back_and_is_counted_with_its_time) {
-  for (size_t reason = 1; reason < api::kWaitNames.size(); ++reason) {
+  for (size_t reason = 1; reason < api::kFirstWaitOfNode; ++reason) {
     SCOPED_TRACE(api::kWaitNames[reason]);
     PendingReply pending = session->defer(static_cast<Wait>(reason));
     feed("ECHO a\r\n");

@@ -19,13 +19,6 @@ struct CommandUsage {
   Number errors = {};    // with those of the rejected requests
 };
 
-// How often connections have stopped to take requests for one reason, and for how long.
-template <typename Number>
-struct WaitUsage {
-  Number count = {};
-  Number micros = {};  // of those that have ended
-};
-
 // Sums over loops.
 struct UsageTotals {
   std::vector<CommandUsage<uint64_t>> commands;  // in the order of command_table(), or empty
@@ -33,7 +26,7 @@ struct UsageTotals {
   uint64_t misses = 0;
   uint64_t input_bytes = 0;
   uint64_t output_bytes = 0;
-  std::array<WaitUsage<uint64_t>, api::kWaitNames.size()> waits = {};  // by api::Wait
+  api::WaitUsages<uint64_t> waits = {};  // of connections that have stopped to take requests
 };
 
 // One loop counts; any thread reads. A `command` is null if the request names none that exists.
@@ -87,7 +80,7 @@ class Usage {
 
   std::vector<CommandUsage<Tally>> commands_ = std::vector<CommandUsage<Tally>>(command_table().all().size());
   RequestTimes* times_ = nullptr;
-  std::array<WaitUsage<Tally>, api::kWaitNames.size()> waits_;
+  api::WaitUsages<Tally> waits_;
   Tally hits_;
   Tally misses_;
   Tally input_bytes_;

@@ -55,6 +55,7 @@ struct Call {
   bool takes_terms;    // one of version 2 would take them for timelines
   RequestTimer timer = {};
   api::CrossGroup cross_group = api::CrossGroup::kDefault;
+  bool is_poll = false;  // it may wait for changes or for an offer, which does not make it slow
 };
 
 void append_lineage_for(const Call& call, std::string& body, api::Position position,
@@ -584,6 +585,9 @@ class DoorImpl final : public Door, public net::PeerReceiver {
 
   void pass_on(PerLoop& here, Call call, const api::ReadRequest& request) {
     const bool is_old_watcher = !call.takes_lineage && std::holds_alternative<api::FeedRequest>(request.what);
+    const auto* const get = std::get_if<api::GetRequest>(&request.what);
+    call.is_poll = std::holds_alternative<api::FeedRequest>(request.what) ||
+                   (get != nullptr && get->query.aspect == api::Aspect::kAwait);
     here.kv->read(request, [this, &here, is_old_watcher, call = std::move(call)](const api::ReadReply& reply) {
       answer_read(here, call,
                   is_old_watcher && has_new_types(reply) ? api::ReadReply{.status = upgrade_for_types()} : reply);
@@ -591,7 +595,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
   }
 
   void answer_read(PerLoop& here, Call call, const api::ReadReply& reply) {
-    note_end(here, call, "read", reply.status, reply.stages);
+    if (!call.is_poll) note_end(here, call, "read", reply.status, reply.stages);
     if (!reply.status.ok()) ++here.errors;
     const std::shared_ptr<net::PeerConnection> connection = call.connection.lock();
     if (connection == nullptr) return;

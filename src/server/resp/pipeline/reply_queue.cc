@@ -99,7 +99,8 @@ void ReplyQueue::count_error(uint64_t number, std::string_view reply) {
   context_.stats.usage.failed(at(number).command);
 }
 
-void ReplyQueue::report(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) const {
+void ReplyQueue::report(const ReplySlot& slot, ErrorCode outcome, api::Stages stages) const {
+  stages.wait = longer(stages.wait, slot.held);
   context_.requests->finished({.door = "resp",
                                .command = slot.command->top().name,
                                .key = slot.key.view(),

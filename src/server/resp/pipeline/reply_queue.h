@@ -55,6 +55,7 @@ struct ReplySlot {
   int64_t extra = 0;
   const Command* command = nullptr;
   MonoTime began;
+  api::Waited held = {};  // of the connection, before it has taken this request
   KeyStart key;
 };
 
@@ -185,7 +186,7 @@ class ReplyQueue {
   bool write_piece();
   void count_error(uint64_t number, std::string_view reply);
   void audit_unsent(uint64_t number, absl::FunctionRef<void(Reply&)> write_reply);
-  void report(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) const;
+  void report(const ReplySlot& slot, ErrorCode outcome, api::Stages stages) const;
 
   SessionContext& context_;
   const ClientInfo& client_;
