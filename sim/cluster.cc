@@ -255,9 +255,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .scripting = {.make_engine =
                          [&host] {
                            return server::resp::make_script_engine(
-                               &host.doors->access(), [&host](std::string_view channel, bool is_sharded) {
-                                 return host.doors->resp().count_receivers(channel, is_sharded);
-                               });
+                               &host.doors->access(), [&host]() -> auto& { return host.doors->resp().pubsub(); });
                          },
                      .thread = host.scripts.get()},
        .open_store =

@@ -12,7 +12,7 @@ Actors make_actors(Stage& stage, Rng rng) {
       {kIndexes, add_index_clients},    {kEviction, add_cache_client},    {kUsers, add_restricted_client},
       {kTracking, add_tracking_client}, {kScrub, add_scrubber},           {kDoctor, add_examiner},
       {kSmallDisks, add_hoarder},       {kCommands, add_deadline_client}, {kQueues, add_swapper},
-      {kCommands, add_pipeliner},
+      {kCommands, add_pipeliner},       {kTracking, add_publishers},
   };
   Actors actors;
   for (const auto& [feature, add] : kCast) {

@@ -261,11 +261,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                .scripting = {.make_engine =
                                  [this, compiled = std::make_shared<lua::CompiledTexts>()] {
                                    return server::resp::make_script_engine(
-                                       access_.get(),
-                                       [this](std::string_view channel, bool is_sharded) {
-                                         return resp_->count_receivers(channel, is_sharded);
-                                       },
-                                       compiled);
+                                       access_.get(), [this]() -> auto& { return resp_->pubsub(); }, compiled);
                                  },
                              .thread = script_executor_.get()},
                .meter = meter_.get(),
@@ -361,7 +357,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                 .nodes = {.self = node_->identity().node,
                           .others = std::bind_front(&node::Node::other_nodes, node_.get()),
                           .call = std::bind_front(&node::Node::call_door, node_.get()),
-                          .multicast = std::bind_front(&node::Node::multicast, node_.get())},
+                          .multicast = std::bind_front(&node::Node::multicast, node_.get()),
+                          .call_behind_messages = std::bind_front(&node::Node::call_door_behind_messages, node_.get())},
                 .hides_cluster = options.hides_cluster}));
   node_settings_->attach(settings, *node_, fit);
   FLUX_TRY(http_, server::http::Door::open(

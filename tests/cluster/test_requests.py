@@ -93,6 +93,13 @@ def test_slow_requests_are_remembered():
         # The followers were late, not this disk.
         assert shown["replicated_us"] > 300_000 and shown["synced_us"] < shown["replicated_us"]
         assert "user:1" in cluster.ctl("slow") and client.slowlog_len() == 1
+        assert "wait" not in shown
+        client.slowlog_reset()
+        client.config_set("slowlog-log-slower-than", 0)
+        client.pipeline(transaction=False).client_pause(300, all=False).set("user:2", 1).execute()
+        client.config_set("slowlog-log-slower-than", 60_000_000)
+        shown = next(each for each in json.loads(cluster.ctl("-o", "json", "slow")) if each["key"] == "user:2")
+        assert shown["wait"] == "client_pause" and shown["wait_us"] > 0 and "client_pause:" in cluster.ctl("slow")
         client.slowlog_reset()
         assert "No request was slow" in cluster.ctl("slow")
 

@@ -1,6 +1,7 @@
 flux_library(server_resp
   SOURCES command_table.cc commands_connection.cc commands_wait.cc databases.cc door.cc door_stats.cc parser.cc reply.cc session.cc
-    session_admission.cc session_blocking.cc session_calls.cc session_controls.cc session_pending.cc cluster/cluster_map.cc
+    session_admission.cc session_blocking.cc session_calls.cc session_controls.cc session_pending.cc session_programs.cc
+    cluster/cluster_map.cc
     cluster/commands_cluster.cc cluster/commands_sentinel.cc cluster/sentinel.cc keys/commands_index.cc
     keys/commands_scan.cc keys/scan_cursor.cc operators/commands_access.cc operators/commands_client.cc
     operators/commands_process.cc operators/commands_server.cc operators/commands_slowlog.cc operators/commands_table.cc
@@ -14,7 +15,8 @@ flux_library(server_resp
     transactions/transaction.cc version.cc nodes/audience_exchange.cc nodes/client_call.cc nodes/one_server.cc
     nodes/other_doors.cc nodes/rosters.cc operators/client_filter.cc operators/commands_memory.cc
     operators/refused_commands.cc pubsub/audiences.cc pubsub/pubsub_counts.cc keys/commands_swap.cc
-    pipeline/mixed_pipeline.cc pipeline/mixed_pipeline_links.cc nodes/interests.cc
+    pipeline/mixed_pipeline.cc pipeline/mixed_pipeline_links.cc nodes/interests.cc nodes/commit_order.cc
+    nodes/confirmations.cc nodes/deliveries.cc pubsub/session_publishing.cc tracking/session_redirections.cc
   DEPS server commands index lua rdb types api env base
   USES absl::flat_hash_map absl::strings)
 

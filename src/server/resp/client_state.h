@@ -48,6 +48,10 @@ struct ClientHistory {
     std::optional<Millis> age = {};
   } last_read;
   bool has_written_catalog = false;
+  struct Messages {
+    Version newest_commit;            // counts only while there are programs under way
+    uint32_t programs_under_way = 0;  // whose messages are sent, but not delivered; and messages that follow those
+  } messages;
 
   void note_written(const api::WriteReply& answer) {
     seen.note(answer.positions());

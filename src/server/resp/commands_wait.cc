@@ -3,6 +3,7 @@
 
 #include "api/copies.h"
 #include "base/text.h"
+#include "server/resp/scripts/running_script.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -21,7 +22,7 @@ struct CopiesWait {
 };
 
 // Answers with an error unless the arguments are numbers, of which the last two are the replicas and a timeout.
-std::optional<CopiesWait> parse_wait(Session& session, Arguments arguments) {
+std::optional<CopiesWait> parse_wait(Call& call, Arguments arguments) {
   const std::optional<int64_t> timeout = parse_integer(arguments.back());
   std::string_view error = !timeout       ? "ERR timeout is not an integer or out of range"
                            : *timeout < 0 ? "ERR timeout is negative"
@@ -32,12 +33,11 @@ std::optional<CopiesWait> parse_wait(Session& session, Arguments arguments) {
     if (!count) error = kNotInteger;
     copies = count.value_or(0);
   }
-  if (!error.empty() || !timeout) return session.reply_error(error), std::nullopt;
+  if (!error.empty() || !timeout) return call.reply_error(error), std::nullopt;
   CopiesWait wait{.is_for_aof = arguments.size() == 4,
                   .copies = static_cast<uint32_t>(std::clamp<int64_t>(copies, 0, UINT32_MAX)),
                   .time = {}};
   if (*timeout != 0) wait.time = std::min(Millis(*timeout), kWaitTimeMax);
-  if (session.is_in_exec()) wait.time = Millis(0);  // as in Redis
   return wait;
 }
 
@@ -46,6 +46,20 @@ uint64_t followers_in_quorum(const api::NodeStatus& status) {
   const auto group =
       std::ranges::find_if(status.groups, [](const api::GroupStatus& each) { return each.id != kControlGroup; });
   return group != status.groups.end() ? group->voters.size() / 2 : 0;
+}
+
+void write_copies(Reply& reply, const CopiesWait& wait, uint64_t copies, bool are_synced) {
+  if (!wait.is_for_aof) return reply.integer(static_cast<int64_t>(copies));
+  reply.array(2);
+  reply.integer(are_synced ? 1 : 0);  // the local disk is that of the leader
+  reply.integer(are_synced ? static_cast<int64_t>(copies) : 0);
+}
+
+// A script cannot wait. Its client gets the reply only after the commit, which is on a quorum.
+void wait_in_script(Call& call, Arguments arguments) {
+  const std::optional<CopiesWait> wait = parse_wait(call, arguments);
+  const api::CommitCopies copies = script_of(call).store().commit_copies();
+  if (wait) write_copies(script_of(call).reply(), *wait, copies.followers, copies.are_synced);
 }
 
 void answer_wait(PendingReply pending, const CopiesWait& wait, const api::CopiesFound& found) {
@@ -61,11 +75,7 @@ void answer_wait(PendingReply pending, const CopiesWait& wait, const api::Copies
   if (is_lost) pending->history().written.forget_lost();  // the client is told once
   pending->watch_for_hangup(false);
   pending.finish([&](Reply& reply) {
-    if (is_lost) return reply.error(found.status);
-    if (!wait.is_for_aof) return reply.integer(static_cast<int64_t>(found.copies));
-    reply.array(2);
-    reply.integer(found.are_synced ? 1 : 0);  // the local disk is that of the leader
-    reply.integer(found.are_synced ? static_cast<int64_t>(found.copies) : 0);
+    is_lost ? reply.error(found.status) : write_copies(reply, wait, found.copies, found.are_synced);
   });
 }
 
@@ -117,18 +127,19 @@ void after_catalog_write(Session& session, const Status& status, absl::AnyInvoca
 }
 
 static void cmd_wait(Session& session, Arguments arguments) {
-  const std::optional<CopiesWait> wait = parse_wait(session, arguments);
+  std::optional<CopiesWait> wait = parse_wait(session, arguments);
   if (!wait) return;
+  if (session.is_in_exec()) wait->time = Millis(0);  // as in Redis
   session.in_turn(Wait::kCopies, [wait = *wait](PendingReply pending) { await(std::move(pending), wait); });
 }
 
 void add_wait_commands(Rows& rows) {
-  constexpr Rules kRules = kOfConnection.with(Effect::kWrite).with(InPause::kWaitsAsWrite);
+  constexpr Rules kRules = kOfConnection.with(Effect::kWrite).with(InPause::kWaitsAsWrite).with(InScript::kRuns);
   rows.group = "generic";
   add_command<cmd_wait>(rows, "wait", "replicas timeout", 3, kNoKeys, kRules,
-                        "Returns how many replicas have the earlier writes.");
+                        "Returns how many replicas have the earlier writes.", {.run_in_script = wait_in_script});
   add_command<cmd_wait>(rows, "waitaof", "local replicas timeout", 4, kNoKeys, kRules,
-                        "Returns how many disks have the earlier writes.");
+                        "Returns how many disks have the earlier writes.", {.run_in_script = wait_in_script});
 }
 
 }  // namespace flux::server::resp

@@ -5,25 +5,19 @@
 #include <mutex>
 
 #include "api/limits.h"
-#include "server/resp/nodes/one_server.h"
+#include "server/resp/nodes/deliveries.h"
 #include "server/resp/pubsub/relay_host.h"
 #include "server/resp/scripts/function_changes.h"
 
 namespace flux::server::resp {
 namespace {
 
-// Each node has 2^36 ids. So those of 65,536 nodes lie below the ids of gateways.
-uint64_t first_client_id_of(const DoorOptions& options) {
-  if (options.first_client_id != 0) return options.first_client_id;
-  return ((std::max<uint64_t>(options.nodes.self.value(), 1) - 1) << 36) + 1;
-}
-
 class DoorImpl final : public Door, public DoorView {
  public:
   explicit DoorImpl(DoorOptions options)
       : options_(std::move(options)),
         connections_max_(options_.connections_max),
-        next_id_(first_client_id_of(options_)) {}
+        next_id_(options_.first_client_id != 0 ? options_.first_client_id : first_client_id_at(options_.nodes.self)) {}
 
   // Requests under way can keep their sessions alive for longer than the door.
   ~DoorImpl() override {
@@ -75,6 +69,8 @@ class DoorImpl final : public Door, public DoorView {
           .hides_cluster = options_.hides_cluster,
       });
       if (each.traffic != nullptr) per_loop.context->traffic.emplace(*each.traffic);
+      if (one_server_ != nullptr)
+        per_loop.context->deliveries = &per_loop.deliveries.emplace(*per_loop.context, *one_server_, options_.nodes);
       if (each.proxy != nullptr) {
         OwnRosters& rosters = per_loop.rosters.emplace(*per_loop.context);
         per_loop.context->on_user = [&rosters](Session& session) { rosters.open(session.principal().caller()); };
@@ -127,8 +123,13 @@ class DoorImpl final : public Door, public DoorView {
       FLUX_TRY(const EventClasses classes, parse_event_classes(message.substr(kEventsChanged.size())));
       return key_events_->set_classes(classes), Status();
     }
+    if (message.starts_with(kCommittedMessage)) {
+      FLUX_TRY(auto committed, read_fields<CommittedMessage>(message.substr(1), "a message of a program"));
+      return one_server_->commit_order.hold(std::move(committed)), Status();
+    }
+    if (message == kHeldInVain) return one_server_->commit_order.give_up(), Status();
     FLUX_TRY(Message decoded, read_fields<Message>(message, "a published message"));
-    pubsub_->publish_soon(std::make_shared<const Message>(std::move(decoded)));
+    one_server_->commit_order.pass(std::make_shared<const Message>(std::move(decoded)));
     return {};
   }
   std::unique_ptr<RelayHost> make_relay_host(env::Loop& loop) override {
@@ -149,9 +150,7 @@ class DoorImpl final : public Door, public DoorView {
     one_server_->audiences.set_event_classes(classes);
     one_server_->loop.post([this] { tell_events_to_older_nodes(*per_loop_.at(&one_server_->loop)->context); });
   }
-  size_t count_receivers(std::string_view channel, bool is_sharded) const override {
-    return pubsub_->count_receivers(channel, is_sharded) + pubsub_->distant().count_receivers(channel, is_sharded);
-  }
+  PubSub& pubsub() override { return *pubsub_; }
   void on_call(NodeId from, std::string request, api::CallDone done) override {
     one_server_->loop.post([this, from, request = std::move(request), done = std::move(done)]() mutable {
       if (request.empty()) return done(invalid_argument("the request of a door is empty"));
@@ -202,6 +201,10 @@ class DoorImpl final : public Door, public DoorView {
         return one_server_->call_own_clients(
             *call, [done = std::move(done)](const ClientReport& report) mutable { done(write_fields(report)); });
       }
+      case DoorRequest::kArrival:
+      case DoorRequest::kDelivery:
+      case DoorRequest::kPrograms:
+        return one_server_->confirm(kind, [done = std::move(done)]() mutable { done(std::string()); });
       case DoorRequest::kReadiness:
         return sentinel_->ask_readiness([done = std::move(done)](bool is_up) mutable {
           done(is_up ? Result<std::string>(std::string()) : Status(ErrorCode::kUnavailable, "the node is not ready"));
@@ -221,7 +224,8 @@ class DoorImpl final : public Door, public DoorView {
     LoopStats stats;
     std::optional<TrackedKeyspaces> tracked_keyspaces;
     std::shared_ptr<SessionContext> context;
-    std::optional<OwnRosters> rosters;  // in a gateway
+    std::optional<OwnRosters> rosters;     // in a gateway
+    std::optional<Deliveries> deliveries;  // in a node
     std::map<uint64_t, SessionPtr> sessions;
   };
 

@@ -68,8 +68,8 @@ class Door {
   // mode. Any thread.
   virtual EventClasses event_classes() const = 0;
   virtual void set_event_classes(EventClasses classes) = 0;
-  // See CountReceivers in scripts/script_engine.h.
-  virtual size_t count_receivers(std::string_view channel, bool is_sharded) const = 0;
+  // For the scripts that this node runs.
+  virtual PubSub& pubsub() = 0;
   // Serves a request of another node's door. Any thread; `done` runs on the first loop.
   virtual void on_call(NodeId from, std::string request, api::CallDone done) = 0;
 };

@@ -376,6 +376,17 @@ TEST_F(SessionTest, the_requests_of_a_client_that_is_gone_run_to_their_end) {
   EXPECT_EQ(taken(), "");
 }
 
+TEST_F(SessionTest, a_client_that_is_gone_leaves_no_session_with_half_a_request) {
+  feed("INCR a\r\nDBSIZE\r\n*3\r\n$3\r\nSET\r\n");
+  kv.answer_write(0);
+  loop.run();
+  kv.answer_read(0, "");
+  loop.run();
+  std::exchange(stream.handler, nullptr)->on_closed(dummy, Status(ErrorCode::kUnavailable, "reset"));
+  loop.run();
+  EXPECT_TRUE(session->closed());
+}
+
 TEST_F(SessionTest, a_flood_is_held_back) {
   std::string flood;
   for (int i = 0; i < 10'000; ++i) flood += "SET a 1\r\n";

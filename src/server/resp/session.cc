@@ -34,8 +34,6 @@ constexpr Micros kTurnMin{100};
 constexpr size_t kBacklogBytesMax = 256_MiB;
 constexpr size_t kBacklogTurnBytes = 64_KiB;  // then other connections have their turn
 constexpr Micros kStallTimeout = Millis(10'000);
-// A program cannot run again when there is room for its reply. So a client with this much unread is disconnected.
-constexpr size_t kUnreadResultsBytesMax = 256_MiB;
 // A request that is larger than this and not complete is refused then.
 constexpr size_t kPartBytesMax = 1_MiB;
 
@@ -104,6 +102,7 @@ void Session::detach() {
   is_detached_ = true;
   replies_.is_closed() ? blocking_.hang_up() : blocking_.abandon();
   monitor_.reset();
+  tracking_link_.detach();
   tracking_.reset();
   replies_.detach();
   for (env::TimerId* const timer : {&login_timeout_, &pause_timer_, &stall_timer_}) {
@@ -121,8 +120,7 @@ size_t Session::on_data(env::Stream&, std::string_view data) {
     if (!is_held_back() || closing_ || replies_.is_closed()) return consumed;
     data.remove_prefix(consumed);
     // The stream drops its input if the client leaves.
-    const bool is_kept = held_back_ != Wait::kManyRequests && data.size() <= kPartBytesMax;
-    if (!is_kept && !replies_.is_full() && !watches_for_hangup_) return consumed;
+    if (data.size() > kPartBytesMax && !replies_.is_full() && !watches_for_hangup_) return consumed;
     backlog_.append(data);
     input_bytes_ = 0;
     read_ahead();
@@ -180,7 +178,10 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       hold_back(pauses_ != 0 ? paused_for_ : replies_.is_full() ? Wait::kUnreadReplies : Wait::kManyRequests);
       break;
     }
-    set_parser_limits();
+    if (is_stranger_ != (principal_.account() == nullptr)) [[unlikely]] {
+      is_stranger_ = !is_stranger_;
+      parser_.set_limits(is_stranger_ ? kStrangerLimits : kLimits);
+    }
     size_t size = 0;
     const Parsed parsed = parser_.parse(data.substr(consumed), size);
     if (parsed == Parsed::kIncomplete) {
@@ -221,7 +222,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     }
     const bool runs = current_.command != nullptr && (!is_queuing() || current_.command->in_multi == InMulti::kCommits);
     current_.touch = runs ? touch_of(*current_.command, parser_.arguments()) : Touch();
-    if (runs && is_queuing()) transaction_->add_to(current_.touch, context_.proxy != nullptr);
+    if (runs && is_queuing()) transaction_->add_to(current_.touch);
     if (context_.controls.pause.may_be_on() && must_wait_for_pause(current_.command)) {
       hold_back(Wait::kClientPause);
       break;
@@ -305,13 +306,6 @@ void Session::dispatch(Arguments arguments) {
   current_.command->run(*this, arguments);
 }
 
-void Session::set_parser_limits() {
-  const bool is_stranger = principal_.account() == nullptr;
-  if (is_stranger == is_stranger_) return;
-  is_stranger_ = is_stranger;
-  parser_.set_limits(is_stranger ? kStrangerLimits : kLimits);
-}
-
 uint64_t Session::open_slot() {
   const MonoTime now = context_.loop.now();
   replies_.add({.touch = current_.touch,
@@ -320,7 +314,8 @@ uint64_t Session::open_slot() {
                 .is_muted = settings_.muted_requests != 0,
                 .protocol = settings_.protocol,
                 .command = current_.command,
-                .began = now});
+                .began = now,
+                .held = std::exchange(last_wait_, {})});
   if (current_.command != nullptr && current_.command->first_key > 0 && context_.requests != nullptr) {
     const auto first = static_cast<size_t>(current_.command->first_key);
     if (first < current_.arguments.size()) replies_.back().key.set(current_.arguments[first]);
@@ -432,7 +427,9 @@ void Session::go_on() {
   if (pauses_ != 0 || mixed_.holds_back() || (held_back_ == Wait::kEarlierMessages && order_.has_messages())) return;
   const bool follows = held_back_ == Wait::kEarlierWrites || held_back_ == Wait::kEarlierReads;
   if (follows && mixed_.wait_of(current_.command, current_.touch) != Wait::kNone) return;
-  context_.stats.usage.waited(std::exchange(held_back_, Wait::kNone), context_.loop.now() - held_since_);
+  const Micros time = context_.loop.now() - held_since_;
+  last_wait_ = longer(last_wait_, api::Waited::of(held_back_, time));
+  context_.stats.usage.waited(std::exchange(held_back_, Wait::kNone), time);
   backlog_.empty() ? replies_.stream().resume_reading() : take_backlog_soon();
 }
 
@@ -468,33 +465,6 @@ Transaction& Session::transaction() {
   return *transaction_;
 }
 
-void Session::send_program(api::WriteRequest request, const ProgramTraits& traits, ProgramDone done) {
-  current_.bytes = traits.bytes;
-  if (tracking_ != nullptr) tracking_->own_writes().on_program(replies_.next(), request.commands);
-  const uint64_t number = open_slot();
-  auto answered = [self = SessionPtr(this), number, publishes = traits.publishes,
-                   done = std::move(done)](api::WriteReply answer) mutable {
-    ReplyQueue& replies = self->replies_;
-    replies.note_end(replies.at(number), answer.status.code(), answer.stages);
-    if (answer.status.ok()) self->history_.note_written(answer);
-    if (self->tracking_ != nullptr) self->tracking_->own_writes().on_answer(number, answer);
-    if (self->unread_bytes() > (replies.is_budget_exceeded() ? kUnsentBytesMax : kUnreadResultsBytesMax)) {
-      log::warn("{} does not read the replies of its scripts or transactions -> closed", self->info_.address);
-      self->end();
-    }
-    if (!publishes) return done(number, std::move(answer));
-    // Its messages follow the earlier requests, as those of PUBLISH do.
-    replies.await_turn(
-        number,
-        [self, done = std::move(done), answer = std::move(answer)](uint64_t slot) mutable {
-          done(slot, std::move(answer));
-        },
-        ReplyQueue::AtClose::kRuns);
-  };
-  if (current_.form != Form::kInRound) return kv().write(settings_.applied_to(request, info_), std::move(answered));
-  mixed_.add_whole(number, request, traits.may_use_other_keys, std::move(answered));
-}
-
 void Session::run_queued(const Command& queued, Arguments arguments) {
   // A committed transaction publishes its messages and changes its libraries even if its client is gone.
   if (replies_.is_closed() && !queued.publishes() && !queued.changes_libraries) return;
@@ -516,7 +486,7 @@ void Session::close_soon() {
 
 // The requests that have arrived run all the same, as in Redis.
 void Session::on_closed(env::Stream&, const Status&) {
-  if (!replies_.has_turns() && (closing_ || backlog_.empty())) return end();
+  if (!replies_.has_turns() && mixed_.empty() && (closing_ || backlog_.empty())) return end();
   FLUX_PROBE("a client leaves before its last requests have run");
   const SessionPtr self(this);
   const auto drain_soon = [this] {
@@ -530,6 +500,7 @@ void Session::on_closed(env::Stream&, const Status&) {
   has_input_ended_ = true;
   blocking_.hang_up();
   if (backlog_.empty() || closing_) finish_and_close();
+  if (!closing_ && !is_held_back()) take_backlog_soon();  // it may have only a part of a request
   on_drained(replies_.stream());
 }
 

@@ -23,6 +23,7 @@
 #include "server/resp/pipeline/backlog.h"
 #include "server/resp/pipeline/mixed_pipeline.h"
 #include "server/resp/preparation.h"
+#include "server/resp/pubsub/publishing.h"
 #include "server/resp/scripts/library_changes.h"
 #include "server/resp/tracking/tracking_link.h"
 #include "server/resp/transactions/transaction.h"
@@ -101,9 +102,12 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   Transaction& transaction();
   bool is_queuing() const { return transaction_ != nullptr && transaction_->is_queuing; }
   std::unique_ptr<Transaction> end_transaction() { return std::move(transaction_); }
-  // Sends a write for the current request. `done` must complete the slot; the session lives until then.
-  using ProgramDone = absl::AnyInvocable<void(uint64_t slot, api::WriteReply)>;
-  void send_program(api::WriteRequest request, const ProgramTraits& traits, ProgramDone done);
+  // Sends a write for the current request, unless it has no commands. If it may publish, `messages_of` finds the
+  // messages in a successful answer. `done` must complete the slot; the session lives until then.
+  using MessagesOf = absl::AnyInvocable<std::vector<Message>(const api::WriteReply&)>;
+  using ProgramDone = absl::AnyInvocable<void(uint64_t slot, api::WriteReply, ReceiverCounts)>;
+  void send_program(const api::WriteRequest& request, const ProgramTraits& traits, MessagesOf messages_of,
+                    ProgramDone done);
   // Makes a command that needs the connection the current request, and runs it. REQUIRES: requests are paused.
   void run_queued(const Command& command, Arguments arguments);
   bool is_in_exec() const { return current_.is_in_exec; }
@@ -126,6 +130,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   // --- For client-side caching ---------------------------------------------------------------------------------------
   // Null while tracking is off.
   Tracking* tracking() { return tracking_.get(); }
+  TrackingLink& tracking_link() { return tracking_link_; }
   Tracking& begin_tracking();
   void end_tracking();
 
@@ -151,6 +156,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
  private:
   friend class Pause;
   friend class PendingReply;
+  struct Program;
 
   // Begins the requests that may begin, until they have `bytes_max`, and returns their size.
   size_t take_requests(std::string_view data, size_t bytes_max);
@@ -171,8 +177,6 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   void dispatch(Arguments arguments);
   // Runs the handler of the current request while tracking is on.
   void run_tracked(Arguments arguments);
-  // A client that has to log in first may send only small requests.
-  void set_parser_limits();
   void count_waiting();
   // Stops reading input until go_on().
   void hold_back(Wait why);
@@ -230,6 +234,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   Wait paused_for_ = Wait::kNone;  // by the newest Pause
   Wait held_back_ = Wait::kNone;   // why the input waits
   MonoTime held_since_;
+  api::Waited last_wait_;  // since the last request
   env::TimerId pause_timer_;
   env::TimerId stall_timer_;  // runs while the backlog is full
   bool watches_for_hangup_ = false;
@@ -278,9 +283,6 @@ inline RelayLink* relay_of(Session& session) {
 
 // The mode of the server, as INFO and HELLO tell it to this client.
 std::string_view mode_for(Session& session);
-
-// As publish_everywhere(), for a client of a node or a gateway, who learns nothing of the outcome.
-void publish_for(Session& session, Message message);
 
 // Call it when a change of the users or of the loaded scripts has ended with `status`. `done` gets the outcome for the
 // client, after the wait for the connection's durability. REQUIRES: requests are paused.

@@ -28,6 +28,7 @@
 
 namespace flux::server::resp {
 
+class Deliveries;
 class KeyEvents;
 class OneServer;
 class Sentinel;
@@ -139,16 +140,15 @@ struct SessionContext {
   Sentinel* sentinel = nullptr;              // of all loops
   FunctionCache functions = {};
   FoundScripts found_scripts = {};
-  OneServer* one_server = nullptr;  // of all loops; null in a gateway
+  OneServer* one_server = nullptr;   // of all loops; null in a gateway
+  Deliveries* deliveries = nullptr;  // null in a gateway
+  uint64_t relayed_programs = 0;     // that a gateway has opened so far
   // Is called when a session has begun, and when it has got another user.
   std::function<void(Session&)> on_user = [](Session&) {};
   bool hides_cluster = false;  // see DoorOptions
   std::optional<api::TrafficGate> traffic = {};
 };
 
-// Passes a message to the subscribers of all nodes, and returns the number of those on this one, or with
-// `counts_all` in the cluster. Not in a gateway.
-size_t publish_everywhere(SessionContext& context, Message message, bool counts_all = false);
 // Nodes of cluster version 2 take notify-keyspace-events from a broadcast. Not in a gateway.
 void tell_events_to_older_nodes(SessionContext& context);
 

@@ -76,6 +76,7 @@ Tracking& Session::begin_tracking() {
 void Session::end_tracking() {
   if (tracking_ != nullptr) tracking_->end_start();
   if (subscriptions_ != nullptr) subscriptions_->release_all();
+  tracking_link_.end_redirection();
   tracking_.reset();
 }
 

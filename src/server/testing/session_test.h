@@ -6,6 +6,7 @@
 #include <deque>
 
 #include "api/read_codec.h"
+#include "server/resp/nodes/deliveries.h"
 #include "server/resp/pubsub/key_events.h"
 #include "server/resp/session.h"
 #include "server/testing/fake_admin.h"
@@ -158,6 +159,7 @@ class SessionTest : public ::testing::Test {
   Controls controls{{&loop}};
   PubSub pubsub{{&loop}};
   KeyEvents key_events{{.loop = &loop, .kv = &kv, .admin = &admin}, pubsub};
+  OneServer server{loop, door, {}, pubsub, key_events};
   SessionContext context{.loop = loop,
                          .kv = kv,
                          .admin = admin,
@@ -166,7 +168,9 @@ class SessionTest : public ::testing::Test {
                          .door = door,
                          .controls = controls,
                          .pubsub = pubsub,
-                         .key_events = key_events};
+                         .key_events = key_events,
+                         .deliveries = &deliveries};
+  Deliveries deliveries{context, server, {}};
   TestStream::State stream, dummy_state;
   TestStream dummy{dummy_state};
   SessionPtr session;

@@ -39,8 +39,13 @@ bool reaches_other_nodes(const SessionContext& context) {
 void OneServer::call_own_clients(const ClientCall& call, ClientsDone done) {
   ReportParts parts(std::move(done));
   call_sessions(door_, loop, call, parts.add());
-  rosters.call(call, parts.add());
+  if (!call.has_news() || call.may_concern_gateways()) rosters.call(call, parts.add());
   parts.end();
+}
+
+void OneServer::confirm(DoorRequest kind, env::Task done) {
+  if (kind == DoorRequest::kDelivery) return commit_order.await_delivery(std::move(done));
+  kind == DoorRequest::kPrograms ? commit_order.await_programs(std::move(done)) : done();
 }
 
 void OneServer::call_all_clients(env::Loop& home, ClientCall call, ClientsDone done) {
@@ -50,6 +55,7 @@ void OneServer::call_all_clients(env::Loop& home, ClientCall call, ClientsDone d
     });
     const std::string body = write_fields(call);
     for (const NodeId node : doors.nodes()) {
+      if (call.has_news() && !call.may_concern(node)) continue;
       doors.ask(node, DoorRequest::kClients, body,
                 [part = parts.add(), node, action = call.action](const Result<std::string>& answer) mutable {
                   if (!answer.ok() && action == ClientCall::Action::kClose)
@@ -72,7 +78,8 @@ bool covers_cluster(Session& session) {
 
 void call_clients(Session& session, ClientCall call, absl::AnyInvocable<void(Result<ClientReport>)> done) {
   SessionContext& context = session.context();
-  if (!covers_cluster(session)) return call_sessions(context.door, context.loop, call, std::move(done));
+  const bool is_local = !covers_cluster(session) || (call.has_news() && !session.has_version(kVersion4));
+  if (is_local) return call_sessions(context.door, context.loop, call, std::move(done));
   if (context.proxy == nullptr)
     return context.one_server->call_all_clients(context.loop, std::move(call), std::move(done));
   call_sessions(context.door, context.loop, call,

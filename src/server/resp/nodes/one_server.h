@@ -7,6 +7,7 @@
 #include <atomic>
 
 #include "server/resp/nodes/audience_exchange.h"
+#include "server/resp/nodes/commit_order.h"
 #include "server/resp/nodes/rosters.h"
 
 namespace flux::server::resp {
@@ -22,6 +23,7 @@ class OneServer {
       : loop(first),
         doors(first, std::move(links)),
         audiences(first, doors, pubsub, key_events),
+        commit_order(first, doors, pubsub),
         rosters(first),
         door_(door) {}
 
@@ -29,10 +31,13 @@ class OneServer {
   void call_all_clients(env::Loop& home, ClientCall call, ClientsDone done);
   // The same for this node and its gateways. Call it on `loop`, where `done` runs.
   void call_own_clients(const ClientCall& call, ClientsDone done);
+  // Serves kArrival, kDelivery or kPrograms. Call it on `loop`, where `done` runs, maybe inside the call.
+  void confirm(DoorRequest kind, env::Task done);
 
   env::Loop& loop;
   OtherDoors doors;
   AudienceExchange audiences;
+  CommitOrder commit_order;
   GatewayRosters rosters;
   std::atomic<uint64_t> relay_hosts = 0;  // so far
 

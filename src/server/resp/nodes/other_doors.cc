@@ -35,4 +35,9 @@ void OtherDoors::ask(NodeId node, DoorRequest kind, std::string_view body, api::
   });
 }
 
+void OtherDoors::confirm(NodeId node, DoorRequest kind, absl::AnyInvocable<void(bool has_answered)> done) {
+  if (is_late(node)) return loop_.post([done = std::move(done)]() mutable { done(false); });
+  ask(node, kind, {}, [done = std::move(done)](const Result<std::string>& answer) mutable { done(answer.ok()); });
+}
+
 }  // namespace flux::server::resp

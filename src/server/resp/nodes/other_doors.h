@@ -1,6 +1,6 @@
 // The RESP doors of the other nodes, which together with this one are one server (docs/design/0039-one-server.md).
 //
-// Belongs to the first loop of its door.
+// Belongs to one loop.
 #pragma once
 
 #include <functional>
@@ -16,14 +16,25 @@
 namespace flux::server::resp {
 
 // The first byte of a request between doors (docs/formats/peer.md).
-enum class DoorRequest : uint8_t { kAudiences = 1, kClients = 2, kReadiness = 3, kAskAudiences = 4 };
+enum class DoorRequest : uint8_t {
+  kAudiences = 1,
+  kClients = 2,
+  kReadiness = 3,
+  kAskAudiences = 4,
+  // These three have no body, and are answered with nothing.
+  kArrival = 5,   // at once: the node has the messages before it
+  kDelivery = 6,  // see CommitOrder::await_delivery()
+  kPrograms = 7,  // see CommitOrder::await_programs()
+};
 
-// See node::Node::other_nodes(), call_door() and multicast(). Null: there are no other nodes.
+// See node::Node::other_nodes(), call_door(), multicast() and call_door_behind_messages(). Null: there are no other
+// nodes.
 struct NodeLinks {
   NodeId self = kNobody;
   std::function<std::vector<NodeId>()> others = {};
   std::function<void(NodeId, std::string_view request, api::CallDone)> call = {};
   std::function<void(size_t loop, std::span<const NodeId>, std::string_view message)> multicast = {};
+  std::function<void(size_t loop, NodeId, std::string_view request, api::CallDone)> call_behind_messages = {};
 };
 
 class OtherDoors {
@@ -44,6 +55,8 @@ class OtherDoors {
   void call(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done);
   // The same, but `done` gets kTimeout as soon as the node is late. The request may still take effect.
   void ask(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done);
+  // The same without a body. A node that is late gets no request.
+  void confirm(NodeId node, DoorRequest kind, absl::AnyInvocable<void(bool has_answered)> done);
 
  private:
   env::Loop& loop_;

@@ -92,7 +92,7 @@ void MixedPipeline::add_write(uint64_t slot, const api::Command& command) {
 
 // A script keeps its text where it is.
 void MixedPipeline::add_whole(uint64_t slot, const api::WriteRequest& request, bool may_use_other_keys,
-                              api::WriteDone done) {
+                              api::WriteDone done, Open open) {
   Queued& queued = add(slot, Queued::Kind::kWhole);
   queued.whole = std::make_unique<Whole>(
       Whole{.keyspace = request.keyspace,
@@ -100,7 +100,8 @@ void MixedPipeline::add_whole(uint64_t slot, const api::WriteRequest& request, b
             .branches = request.branches,
             .may_use_other_keys = may_use_other_keys || std::ranges::any_of(request.commands, reads_any_key),
             .script_head = nullptr,
-            .done = std::move(done)});
+            .done = std::move(done),
+            .open = std::move(open)});
   if (request.commands.empty() || !std::ranges::all_of(request.commands, names_its_keys))
     queued.state = Queued::State::kToRelease;
   for (const api::Command& command : request.commands) {
@@ -113,6 +114,9 @@ void MixedPipeline::add_whole(uint64_t slot, const api::WriteRequest& request, b
     queued.whole->script_head = *std::exchange(headless.head, nullptr);
     add_command(queued, headless);
   }
+  if (queued.is_unopened() &&
+      (queued.end - queued.begin > kQueuedRequestBytesMax || parts_.replies.at(slot).touch.reads_afterwards))
+    queued.state = Queued::State::kToRelease;
 }
 
 void MixedPipeline::add_read(uint64_t slot, const api::ReadRequest& request) {
@@ -169,7 +173,7 @@ bool MixedPipeline::make_way() {
 }
 
 void MixedPipeline::send() {
-  while (!empty() && links_under_way_ == 0) {
+  while (!empty() && links_under_way_ == 0 && opening_ == 0) {
     Queued& next = queue_[first_];
     if (!has_room(next.slot) || is_paused(next)) break;
     if (next.state == Queued::State::kToRelease) {
@@ -187,6 +191,7 @@ void MixedPipeline::send() {
       continue;
     }
     const Round round = next_round();
+    if (!open_all(round.requests)) break;
     if (!round.requests.empty() && is_worth_links(round)) {
       send_round(round);
     } else {
@@ -196,6 +201,18 @@ void MixedPipeline::send() {
   if (reads_.has_unsent_runs()) reads_.send_runs();
   parts_.context.kv.send_runs();
   if (links_under_way_ == 0) drop_gone();
+}
+
+bool MixedPipeline::open_all(std::span<Queued> requests) {
+  for (Queued& queued : requests) {
+    if (!queued.is_unopened()) continue;
+    const auto announced = [this, held = ReadOwnerPtr(&parts_.owner)] {
+      if (--opening_ == 0) send_soon();
+    };
+    opening_ += std::exchange(queued.whole->open, nullptr)(announced) ? 0U : 1U;
+  }
+  has_opened_ = opening_ != 0;
+  return opening_ == 0;
 }
 
 bool MixedPipeline::is_paused(const Queued& queued) const {
@@ -238,6 +255,7 @@ MixedPipeline::Round MixedPipeline::next_round() {
     const bool is_full = round.commands.size() + next.commands > round_commands_max_ ||
                          next.begin - queue_[first_].begin >= kRoundBytesTarget;
     if (end > first_ && (is_full || next.state != Queued::State::kForRound || is_paused(next))) break;
+    if (end > first_ && has_opened_ && next.is_unopened()) break;
     may_be_transaction = may_be_transaction && fits_transaction(next);
     next.first_command = round.commands.size();
     decode(next, round.commands);
@@ -247,7 +265,7 @@ MixedPipeline::Round MixedPipeline::next_round() {
     if (!group && (end == first_ || !round.is_transaction)) next.state = Queued::State::kToRelease;
     if (group && follows_data && !round.is_transaction && !next.reads()) {
       const ReplySlot& slot = parts_.replies.at(next.slot);
-      if (slot.touch.wakes && earlier.has_writes_other_than(slot.command) && written != group) {
+      if (earlier.has_writes_before(slot.command, slot.touch) && written != group) {
         FLUX_PROBE("a job follows its data in another group");
         round.is_transaction = may_be_transaction && parts_.order.writes() == 0;
         if (!round.is_transaction) group.reset();
@@ -277,6 +295,9 @@ bool MixedPipeline::is_worth_links(const Round& round) {
   if (requests.size() == 1) return false;
   if (reads > 0) return is_ordered();
   if (round.is_transaction && !is_ordered()) return true;
+  // By themselves, programs that publish would wait for each other.
+  const auto publishes = [this](const Queued& each) { return parts_.replies.at(each.slot).touch.is_program; };
+  if (std::ranges::count_if(requests, publishes) > 1 && orders_jobs()) return true;
   // Writes that are released can share their commit with the requests around them.
   const size_t end = first_ + requests.size();
   const bool is_followed = end == queue_.size() ? is_awaited_ : queue_[end].state == Queued::State::kToRelease;
@@ -302,6 +323,7 @@ bool MixedPipeline::release(Queued& queued) {
   const bool has_bounded_work =
       queued.kind == Queued::Kind::kPlainWrite || queued.reads() || slot.command->needs_connection();
   if (!has_bounded_work && order.writes() >= kReleasedWritesMax) return false;
+  if (queued.is_unopened() && !open_all({&queued, 1})) return false;
   slot.is_queued = false;
   order.begin(slot.touch, slot.command);
   remove(queued);

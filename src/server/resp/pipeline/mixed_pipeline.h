@@ -47,8 +47,11 @@ class MixedPipeline {
   // These three keep a request until send(). REQUIRES: its slot is not in the RequestOrder.
   // REQUIRES: api::fits_mixed_run(command), and the slot has the formatter.
   void add_write(uint64_t slot, const api::Command& command);
-  // `done` gets the answer, and must finish the slot.
-  void add_whole(uint64_t slot, const api::WriteRequest& request, bool may_use_other_keys, api::WriteDone done);
+  // `done` gets the answer, and must finish the slot. `open` runs before the request first leaves. If it returns false,
+  // the request waits for the task.
+  using Open = absl::AnyInvocable<bool(env::Task)>;
+  void add_whole(uint64_t slot, const api::WriteRequest& request, bool may_use_other_keys, api::WriteDone done,
+                 Open open = nullptr);
   // REQUIRES: the slot has the formatter.
   void add_read(uint64_t slot, const api::ReadRequest& request);
   // Sends the requests that may go now.
@@ -70,6 +73,7 @@ class MixedPipeline {
     bool may_use_other_keys = false;
     api::SharedText script_head;  // if set, the last command is a script that lacks it
     api::WriteDone done;
+    Open open;
   };
   struct Queued {
     enum class Kind : uint8_t {
@@ -93,6 +97,7 @@ class MixedPipeline {
     bool is_overwritten = false;  // a later write of its chain may change a key that it reads
 
     bool reads() const { return kind == Kind::kRead || kind == Kind::kWideRead; }
+    bool is_unopened() const { return whole != nullptr && whole->open != nullptr; }
     bool fits_run() const { return kind <= Kind::kWrite; }
   };
   // Places in queue_, ascending.
@@ -116,9 +121,8 @@ class MixedPipeline {
 
   bool is_ordered() const { return parts_.settings.cross_group == api::CrossGroup::kOrdered; }
   bool orders_groups() const { return is_ordered() && !parts_.owner.kv().only_group(); }
-  // A worker that gets a job expects the data that was written before it, in whichever group.
   bool must_follow(const Command* command, const Touch& touch) const {
-    return touch.wakes && parts_.order.has_writes_other_than(command) && orders_jobs();
+    return touch.effect == Effect::kWrite && parts_.order.has_writes_before(command, touch) && orders_jobs();
   }
   bool orders_jobs() const;
   bool has_room(uint64_t slot) const { return parts_.replies.is_closed() || parts_.replies.has_room_for(slot); }
@@ -133,6 +137,8 @@ class MixedPipeline {
   std::optional<GroupId> group_of(const Queued& queued, Commands commands) const;
   // A round without requests: the first one is to release.
   Round next_round();
+  // Returns whether the requests may leave now.
+  bool open_all(std::span<Queued> requests);
   bool is_worth_links(const Round& round);
   // Returns false if the request must wait for others.
   bool release(Queued& queued);
@@ -169,6 +175,8 @@ class MixedPipeline {
   size_t open_ = 0;              // Invariant: as many in queue_ are not gone
   std::vector<uint32_t> round_;  // the places of the links that are under way, one link after the other
   size_t links_under_way_ = 0;
+  size_t opening_ = 0;                                     // requests that wait for the task of their Open
+  bool has_opened_ = false;                                // so the next round takes no request that would wait again
   size_t queued_at_round_ = 0;                             // the size of queue_ when they were sent
   size_t round_commands_max_ = api::kMixedRunCommandsMax;  // fewer after a leader has taken only a part of a round
   uint32_t chains_ = 0;                                    // that were sent

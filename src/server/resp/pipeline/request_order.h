@@ -17,7 +17,8 @@ struct Touch {
   bool has_one_key = false;
   bool walks = false;             // it reads many keys, which it does not name
   bool wakes = false;             // it adds to a list, a stream or a sorted set, for which a worker may wait
-  bool is_message = false;        // a PUBLISH. It waits in its slot, and has no effect here
+  bool is_message = false;        // a PUBLISH, which has no effect here; or a program that may publish
+  bool is_program = false;        // the latter, until its messages are delivered
   bool reads_afterwards = false;  // an EXEC with a command such as DBSIZE, which runs after its commit
 };
 Touch touch_of(const Command& command, Arguments arguments);
@@ -37,7 +38,12 @@ class RequestOrder {
 
   int writes() const { return writes_; }
   bool has_wide_writes() const { return wide_writes_ > 0; }
-  bool has_writes_other_than(const Command* command) const { return writes_ > 0 && only_write_ != command; }
+  // Whether the request must take effect after writes that are under way, also if these go to other groups. A worker
+  // that gets a job expects the data that was written before it. And the versions of different groups do not
+  // order the messages of programs.
+  bool has_writes_before(const Command* command, const Touch& touch) const {
+    return (touch.wakes && writes_ > 0 && only_write_ != command) || (touch.is_program && programs_ > 0);
+  }
   bool has_reads() const { return reads_ > 0; }
   bool has_messages() const { return messages_ > 0; }
 
@@ -49,9 +55,8 @@ class RequestOrder {
     } else if (touch.effect != Effect::kNone) {
       reads_ += change;
       if (touch.walks) walks_ += change;
-    } else if (touch.is_message) {
-      messages_ += change;
     }
+    if (touch.is_message) messages_ += change, programs_ += touch.is_program ? change : 0;
   }
 
   int reads_ = 0;
@@ -59,6 +64,7 @@ class RequestOrder {
   int writes_ = 0;
   int wide_writes_ = 0;  // among the writes, those without a single key
   int messages_ = 0;
+  int programs_ = 0;                     // among the messages
   const Command* only_write_ = nullptr;  // the command of all writes since there were none; null if they differ
 };
 

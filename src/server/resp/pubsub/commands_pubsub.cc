@@ -4,9 +4,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/text.h"
 #include "server/resp/nodes/one_server.h"
 #include "server/resp/pubsub/key_events.h"
+#include "server/resp/pubsub/publishing.h"
 #include "server/resp/pubsub/pubsub_counts.h"
 #include "server/resp/pubsub/subscriptions.h"
 #include "server/resp/scripts/running_script.h"
@@ -87,36 +87,12 @@ void unsubscribe(Session& session, Arguments arguments) {
   confirm_when_known(session.defer(), std::move(confirmations));
 }
 
-RelayRequest to_relay(std::string_view channel, std::string_view payload, bool is_sharded) {
-  return {.subscriber = 0, .words = {is_sharded ? "spublish" : "publish", channel, payload}};
-}
-
-std::string long_channel() { return fmt::format("ERR a channel has more than {} bytes", kChannelBytesMax); }
-
-void relay_message(PendingReply pending, const Message& message) {
-  Session& session = *pending;
-  const bool counts_own = !covers_cluster(session);
-  const auto own = static_cast<int64_t>(
-      counts_own ? session.context().pubsub.count_receivers(message.channel, message.is_sharded) : 0);
-  // A subscriber gets its next own message after this reply.
-  session.replies().at(pending.slot()).is_sent_message = !session.is_subscriber();
-  relay_of(session)->send(
-      to_relay(message.channel, message.payload, message.is_sharded),
-      [pending = std::move(pending), counts_own, own](const Result<std::string_view>& answer) mutable {
-        pending.finish(answer.status(),
-                       [&](Reply& reply) { reply.integer(counts_own ? own : parse_integer(*answer).value_or(0)); });
-      });
-}
-
 // The message tells of the earlier requests, so it waits for them. Later requests go on.
-template <bool is_sharded>
 void publish(Session& session, Arguments arguments) {
-  if (arguments[1].size() > kChannelBytesMax) return session.reply_error(long_channel());
-  Message message{.is_sharded = is_sharded, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])};
-  auto send = [&session, message = std::move(message)](PendingReply pending) mutable {
-    if (relay_of(session) != nullptr) return relay_message(std::move(pending), message);
-    const size_t count = publish_everywhere(session.context(), std::move(message), covers_cluster(session));
-    pending.finish([count](Reply& reply) { reply.integer(static_cast<int64_t>(count)); });
+  Result<Message> message = message_of(session.command(), arguments);
+  if (!message.ok()) return session.reply_error("ERR " + message.status().message());
+  auto send = [message = *std::move(message)](PendingReply pending) mutable {
+    publish_message(std::move(pending), std::move(message));
   };
   session.in_turn(Wait::kNone, std::move(send),
                   session.is_in_exec() ? ReplyQueue::AtClose::kRuns : ReplyQueue::AtClose::kIsDropped);
@@ -129,7 +105,7 @@ void publish_in_script(Call& call, Arguments arguments) {
 
 // A gateway asks its node.
 void show_counts(Session& session, Arguments words) {
-  const std::string_view subcommand = session.command().name.substr(session.command().top().name.size() + 1);
+  const std::string_view subcommand = subcommand_of(session.command());
   const bool counts_all = covers_cluster(session);
   if (!counts_all || relay_of(session) == nullptr) {
     return session.reply(
@@ -142,29 +118,17 @@ void show_counts(Session& session, Arguments words) {
   });
 }
 
-// Before cluster version 3, a gateway confirms a subscription without waiting for the other nodes.
-void send_to_other_nodes(SessionContext& context, const Message& message) {
-  OneServer* const server = context.admin.cluster_version() >= kVersion3 ? context.one_server : nullptr;
-  const auto receivers =
-      server != nullptr ? server->audiences.receivers_of(message, context.loop.precise_now()) : std::nullopt;
-  if (!receivers) return context.broadcast(write_fields(message));
-  if (!receivers->empty()) server->doors.multicast(context.loop_number, *receivers, write_fields(message));
+void show_counts_in_script(Call& call, Arguments arguments) {
+  if (!refuse_surplus(call, arguments)) script_of(call).show_counts(arguments.subspan(2));
 }
 
 }  // namespace
 
-size_t publish_everywhere(SessionContext& context, Message message, bool counts_all) {
-  if (context.broadcast) send_to_other_nodes(context, message);
-  const size_t distant = counts_all ? context.pubsub.distant().count_receivers(message.channel, message.is_sharded) : 0;
-  return distant + context.pubsub.publish(context.loop_number, std::move(message));
-}
-
-void publish_at_node(Session& session, const Command& command, Arguments arguments, Reply& reply) {
-  if (arguments[1].size() > kChannelBytesMax) return reply.error(long_channel());
-  Message message{
+Result<Message> message_of(const Command& command, Arguments arguments) {
+  if (arguments[1].size() > kChannelBytesMax)
+    return invalid_argument(fmt::format("a channel has more than {} bytes", kChannelBytesMax));
+  return Message{
       .is_sharded = command.first_key != 0, .channel = std::string(arguments[1]), .payload = std::string(arguments[2])};
-  reply.integer(
-      static_cast<int64_t>(publish_everywhere(session.context(), std::move(message), covers_cluster(session))));
 }
 
 void tell_events_to_older_nodes(SessionContext& context) {
@@ -172,16 +136,12 @@ void tell_events_to_older_nodes(SessionContext& context) {
     context.broadcast(std::string(kEventsChanged) + event_letters(context.key_events.classes()));
 }
 
-void publish_for(Session& session, Message message) {
-  if (relay_of(session) == nullptr) return void(publish_everywhere(session.context(), std::move(message)));
-  relay_of(session)->send(to_relay(message.channel, message.payload, message.is_sharded), [](const auto&) {});
-}
-
 void add_pubsub_commands(Rows& rows) {
   using enum SubscriptionKind;
   constexpr Rules kSubscribes = kOfConnection.with(ForSubscriber::kRuns);
   constexpr Rules kPublishes = kAfterWrites.with(InScript::kRuns).with(InPause::kWaitsAsWrite);
-  constexpr Rules kShows = kOfConnection.with(InScript::kUnsupported);
+  constexpr Rules kShows = kOfConnection.with(InScript::kRuns);
+  constexpr commands::Particulars kAlsoInScript{.run_in_script = show_counts_in_script};
   rows.group = "pubsub";
   add_command<subscribe<kChannel>>(rows, "subscribe", "channel ...", -2, kNoKeys, kSubscribes,
                                    "Subscribes to channels.", {.channels = Channels::kSubscribes});
@@ -197,22 +157,24 @@ void add_pubsub_commands(Rows& rows) {
   add_command<unsubscribe<kShardChannel>>(rows, "sunsubscribe", "[channel ...]", -1, kAllKeys, kSubscribes,
                                           "Ends subscriptions to shard channels.",
                                           {.channels = Channels::kUnsubscribes});
-  add_command<publish<false>>(rows, "publish", "channel message", 3, kNoKeys, kPublishes,
-                              "Sends a message to the subscribers of a channel.",
-                              {.run_in_script = publish_in_script<false>, .channels = Channels::kPublishes});
-  add_command<publish<true>>(rows, "spublish", "channel message", 3, kOneKey, kPublishes,
-                             "Sends a message to the subscribers of a shard channel.",
-                             {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes});
-  rows.add_container("pubsub", kNoKeys, kShows, "Shows the channels and patterns with subscribers.");
+  add_command<publish>(rows, "publish", "channel message", 3, kNoKeys, kPublishes,
+                       "Sends a message to the subscribers of a channel.",
+                       {.run_in_script = publish_in_script<false>, .channels = Channels::kPublishes});
+  add_command<publish>(rows, "spublish", "channel message", 3, kOneKey, kPublishes,
+                       "Sends a message to the subscribers of a shard channel.",
+                       {.run_in_script = publish_in_script<true>, .channels = Channels::kPublishes});
+  rows.add_container("pubsub", kNoKeys, kOfConnection.with(InScript::kUnsupported),
+                     "Shows the channels and patterns with subscribers.");
   add_subcommand<show_counts>(rows, "pubsub|channels", "[pattern]", 0, 1, kShows,
-                              "Returns the channels with subscribers.");
-  add_subcommand<show_counts>(rows, "pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers.");
+                              "Returns the channels with subscribers.", kAlsoInScript);
+  add_subcommand<show_counts>(rows, "pubsub|numpat", "", 0, 0, kShows, "Counts the patterns with subscribers.",
+                              kAlsoInScript);
   add_subcommand<show_counts>(rows, "pubsub|numsub", "[channel ...]", 0, kMany, kShows,
-                              "Counts the subscribers of channels.");
+                              "Counts the subscribers of channels.", kAlsoInScript);
   add_subcommand<show_counts>(rows, "pubsub|shardchannels", "[pattern]", 0, 1, kShows,
-                              "Returns the shard channels with subscribers.");
+                              "Returns the shard channels with subscribers.", kAlsoInScript);
   add_subcommand<show_counts>(rows, "pubsub|shardnumsub", "[channel ...]", 0, kMany, kShows,
-                              "Counts the subscribers of shard channels.");
+                              "Counts the subscribers of shard channels.", kAlsoInScript);
 }
 
 }  // namespace flux::server::resp

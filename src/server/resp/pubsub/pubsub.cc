@@ -16,13 +16,9 @@ namespace {
 
 // The size of messages that wait for one loop. Above it, the loop gets no others.
 constexpr size_t kWaitingBytesMax = 64_MiB;
-// What a small message costs.
-constexpr size_t kMessageOverhead = 200;
 
 // A message is matched against every pattern, so a loop delivers for this long, and then does other work.
 constexpr Micros kDeliveryTime = Millis(2);
-
-size_t cost_of(const Message& message) { return message.channel.size() + message.payload.size() + kMessageOverhead; }
 
 size_t place_of(SubscriptionKind kind) { return static_cast<size_t>(kind); }
 
@@ -248,7 +244,7 @@ void PubSub::pass_on(Part& part, const MessagePtr& message) {
     ++part.dropped;
     return;
   }
-  part.waiting_bytes += cost_of(*message);
+  part.waiting_bytes += message->cost();
   add_waiting(part, message);
 }
 
@@ -269,7 +265,7 @@ void PubSub::deliver_waiting(Part& part) {
     lock.unlock();
     if (const MessagePtr* const message = std::get_if<MessagePtr>(&next)) {
       deliver(part, **message);
-      part.waiting_bytes -= cost_of(**message);
+      part.waiting_bytes -= (*message)->cost();
     } else {
       std::get<env::Task>(next)();
     }

@@ -44,6 +44,8 @@ struct Message {
   bool is_event = false;    // of a key. Never dropped, because its publisher waits for when_delivered()
   std::string channel;
   std::string payload;
+  // Its memory while it waits.
+  size_t cost() const { return channel.size() + payload.size() + 200; }
   // The format in which nodes pass messages on: docs/formats/peer.md.
   static void fields(auto& self, auto& io) { io(self.is_sharded, self.channel, self.payload); }
 };

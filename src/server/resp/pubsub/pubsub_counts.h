@@ -8,6 +8,10 @@
 
 namespace flux::server::resp {
 
+inline std::string_view subcommand_of(const Command& command) {
+  return command.name.substr(command.name.find('|') + 1);
+}
+
 // `subcommand` is in lower case, and `words` follow it. `counts_all`: also the subscribers of other nodes and of
 // gateways.
 void write_pubsub_counts(Reply& reply, PubSub& pubsub, std::string_view subcommand, Arguments words, bool counts_all);

@@ -1,5 +1,6 @@
 #include "server/resp/pubsub/relay_host.h"
 
+#include <algorithm>
 #include <deque>
 #include <map>
 #include <utility>
@@ -7,7 +8,7 @@
 #include "base/lifetime.h"
 #include "server/audited_requests.h"
 #include "server/index_calls.h"
-#include "server/resp/nodes/one_server.h"
+#include "server/resp/nodes/deliveries.h"
 #include "server/resp/operators/eviction_setting.h"
 #include "server/resp/pubsub/key_events.h"
 #include "server/resp/pubsub/pubsub_counts.h"
@@ -23,6 +24,8 @@ constexpr size_t kRelayedSubscribersMax = 2'048;
 constexpr size_t kRelayedUnreadBytesMax = 8 * kUnreadBytesMax;
 // Its clients with one subscription.
 constexpr uint64_t kRelayedAudienceMax = 1'000'000;
+// Beyond so many open programs of a gateway's worker, the oldest counts no longer.
+constexpr size_t kRelayedProgramsMax = 65'536;
 // An answer to the gateway ends with the message that exceeds this.
 constexpr size_t kAnswerBytesTarget = 1_MiB;
 
@@ -92,6 +95,19 @@ class RelayedSubscriber final : public SubscriberConnection, public std::enable_
   Subscriptions subscriptions_;
 };
 
+// Each roster gets a call for a client of some gateway, whichever user that client has.
+std::string without_hidden_keys(std::string_view bytes, access::Principal& user) {
+  Result<ClientCall> call = read_fields<ClientCall>(bytes, "a call");
+  const access::AccountPtr& account = user.account();
+  const auto may_read = [&account](const std::string& key) {
+    return account != nullptr && account->user.may_read(key);
+  };
+  if (!call.ok() || std::ranges::all_of(call->news.keys, may_read)) return std::string(bytes);
+  call->news.keys.clear();
+  call->news.are_all_keys = true;
+  return write_fields(*call);
+}
+
 class DoorRelayHost final : public RelayHost {
  public:
   explicit DoorRelayHost(std::weak_ptr<SessionContext> context) : context_(std::move(context)) {}
@@ -101,6 +117,7 @@ class DoorRelayHost final : public RelayHost {
     lifetime_.end();
     if (context_.expired()) return;
     for (const auto& [number, subscriber] : subscribers_) subscriber->subscriptions().clear();
+    for (const auto& [number, program] : programs_) context_.lock()->one_server->commit_order.end_program(program);
     if (number_ == 0) return;
     OneServer& server = *context_.lock()->one_server;
     server.loop.post([&server, number = number_] { server.rosters.end_all_of(number); });
@@ -117,6 +134,7 @@ class DoorRelayHost final : public RelayHost {
     if (words.size() == 2 && words[0] == kRelayedIndexCall) return serve_index(user, words[1], std::move(done));
     if (words.size() <= 2 && context_.lock()->one_server != nullptr) {
       if (words[0] == kRelayedRoster) return serve_roster(user, request, std::move(done));
+      if (words[0] == kRelayedProgram) return serve_program(user, request, std::move(done));
       if (words[0] == kRelayedAudience) return serve_audience(request, std::move(done));
       if (words[0] == kRelayedClientCall) return serve_clients(user, words.back(), std::move(done));
     }
@@ -142,16 +160,7 @@ class DoorRelayHost final : public RelayHost {
       return configure_eviction(words.subspan(1), std::move(done));
     if (name == "config") return configure(words.subspan(1), std::move(done));
     if (name == "pubsub" && command->name != "pubsub|help") return show_counts(*command, words, std::move(done));
-    const bool is_sharded = name == "spublish";
-    if (!command->publishes() || words[1].size() > kChannelBytesMax) {
-      return done(not_relayed());
-    }
-    const std::shared_ptr<SessionContext> context = context_.lock();
-    const size_t count = publish_everywhere(
-        *context, {.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])}, true);
-    // A publisher who is subscribed gets the message before the reply, as in Redis.
-    context->loop.post(
-        lifetime_.guard([count, done = std::move(done)]() mutable { done(std::string_view(std::to_string(count))); }));
+    command->publishes() ? publish(*command, request, std::move(done)) : done(not_relayed());
   }
 
  private:
@@ -161,6 +170,33 @@ class DoorRelayHost final : public RelayHost {
     return lifetime_.guard([done = std::move(done)](const Status& status) mutable {
       done(status.ok() ? Result<std::string_view>(std::string_view()) : status);
     });
+  }
+
+  // The request has the version of a commit in the place of a subscriber.
+  void publish(const Command& command, const RelayRequest& request, RelayDone done) {
+    Result<Message> message = message_of(command, request.words);
+    if (!message.ok()) return done(message.status());
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    const Version commit(request.subscriber);
+    const Deliveries::Sent sent = context->deliveries->publish(*std::move(message), commit, true);
+    env::Task answer = lifetime_.guard(
+        [count = std::to_string(sent.receivers), done = std::move(done)]() mutable { done(std::string_view(count)); });
+    // A publisher who is subscribed gets the message before the reply, as in Redis. Of a program, only the end waits:
+    // too many open calls would keep that from being read.
+    const bool waits = sent.is_under_way && commit == Version();
+    waits ? context->deliveries->await_arrival(std::move(answer)) : context->loop.post(std::move(answer));
+  }
+
+  void serve_program(access::Principal& user, const RelayRequest& request, RelayDone done) {
+    if (user.account() == nullptr) return done(Status(ErrorCode::kUnauthenticated, "log in first"));
+    const std::shared_ptr<SessionContext> context = context_.lock();
+    if (const auto ended = programs_.extract(request.subscriber)) context->deliveries->end_program(ended.mapped());
+    if (request.words.back() != "open")
+      return context->deliveries->await_delivery([done = later(std::move(done))]() mutable { done({}); });
+    if (programs_.size() >= kRelayedProgramsMax)
+      context->deliveries->end_program(programs_.extract(programs_.begin()).mapped());
+    programs_.emplace(request.subscriber, context->deliveries->open_program());
+    done(std::string_view());
   }
 
   void serve_rates(access::Principal& user, RelayDone done) {
@@ -177,8 +213,7 @@ class DoorRelayHost final : public RelayHost {
   void show_counts(const Command& command, Arguments words, RelayDone done) {
     std::string counts;
     Reply reply(counts, 2);
-    const std::string_view subcommand = command.name.substr(command.name.find('|') + 1);
-    write_pubsub_counts(reply, context_.lock()->pubsub, subcommand, words.subspan(2), true);
+    write_pubsub_counts(reply, context_.lock()->pubsub, subcommand_of(command), words.subspan(2), true);
     done(std::string_view(counts));
   }
 
@@ -202,12 +237,15 @@ class DoorRelayHost final : public RelayHost {
   void serve_clients(access::Principal& user, std::string_view bytes, RelayDone done) {
     using enum ClientCall::Action;
     Result<ClientCall> call = read_fields<ClientCall>(bytes, "a call about clients");
-    if (!call.ok()) return done(call.status());
+    if (!call.ok() || call->action < kDescribe) return done(call.ok() ? not_relayed() : call.status());
     const auto check = [&](std::string_view subcommand) {
       return user.check({.command = acl::find_command("client", subcommand)});
     };
+    constexpr std::string_view kRights[] = {"list", "kill", "unblock", "unblock", "tracking", "tracking"};
+    // A target asks its sources, although its own user may not track keys.
+    const bool is_free = call->action == kCatchUp && user.account() != nullptr;
+    Status allowed = is_free ? Status() : check(kRights[static_cast<size_t>(call->action) - 1]);
     // CLIENT KILL describes the connections first.
-    Status allowed = check(call->action == kDescribe ? "list" : call->action == kClose ? "kill" : "unblock");
     if (!allowed.ok() && call->action == kDescribe) allowed = check("kill");
     if (!allowed.ok()) return done(std::move(allowed));
     if (call->action == kClose) done = with_audit(user.audit("CLIENT KILL"), std::move(done));
@@ -230,8 +268,10 @@ class DoorRelayHost final : public RelayHost {
     }
     Result<ClientReport> report = read_fields<ClientReport>(request.words[1], "a report");
     if (!report.ok()) return done(report.status());
-    RelayDone back = [&home = context->loop,
-                      done = lifetime_.guard(std::move(done))](const Result<std::string_view>& call) mutable {
+    auto answer = lifetime_.guard([asker = user, done = std::move(done)](const Result<std::string_view>& call) mutable {
+      call.ok() ? done(std::string_view(without_hidden_keys(*call, asker))) : done(call.status());
+    });
+    RelayDone back = [&home = context->loop, done = std::move(answer)](const Result<std::string_view>& call) mutable {
       home.post([done = std::move(done), status = call.status(), text = std::string(call.ok() ? *call : "")]() mutable {
         done(status.ok() ? Result<std::string_view>(text) : status);
       });
@@ -313,7 +353,8 @@ class DoorRelayHost final : public RelayHost {
 
   const std::weak_ptr<SessionContext> context_;
   std::map<uint64_t, std::shared_ptr<RelayedSubscriber>> subscribers_;
-  uint64_t number_ = 0;  // among the hosts with rosters; 0: it has had none
+  std::map<uint64_t, uint64_t> programs_;  // that are open: from the gateway's numbers to those of this node
+  uint64_t number_ = 0;                    // among the hosts with rosters; 0: it has had none
   Lifetime lifetime_;
 };
 

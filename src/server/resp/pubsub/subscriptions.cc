@@ -104,7 +104,7 @@ void Subscriptions::receive(const Message& message, const std::string* pattern) 
     reply.bulk(message.payload);
   };
   if (gate_ == nullptr || !gate_->holds_messages()) return release_all(), connection_.push(confirmation_, write);
-  Reply later(held_, 3);
+  Reply later(held_, gate_->protocol());
   write(later);
   if (awaited_bytes_ == 0) release();
 }

@@ -44,6 +44,7 @@ class MessageGate {
  public:
   // Whether a message must wait for the invalidations of earlier writes.
   virtual bool holds_messages() const = 0;
+  virtual int protocol() const = 0;
   // Leads to Subscriptions::release() in a later turn, once those of all writes so far have been sent.
   virtual void await_invalidations() = 0;
 

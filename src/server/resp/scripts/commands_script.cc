@@ -229,7 +229,15 @@ ScriptPlan::ScriptPlan(Session& session, const Command& command, Arguments argum
                                  .head = &script->head});
 }
 
-std::string_view finish_script(Session& session, const api::CommandResult& result) {
+std::vector<Message> messages_of_script(const api::CommandResult& result) {
+  Decoder decoder(result.value);
+  FieldReader reader(decoder);
+  ScriptReply reply;
+  reader(reply);
+  return decoder.ok() ? std::move(reply.messages) : std::vector<Message>();
+}
+
+std::string_view finish_script(Session& session, const api::CommandResult& result, bool has_published) {
   Decoder decoder(result.value);
   FieldReader reader(decoder);
   ScriptReply reply;
@@ -238,7 +246,8 @@ std::string_view finish_script(Session& session, const api::CommandResult& resul
   if (decoder.remaining() != 0) reader(reads);
   if (!decoder.done()) return "-UNKNOWN the leader's reply to the script is malformed\r\n";
   if (session.tracking() != nullptr && !session.closed()) track_reads(session, reads);
-  for (Message& message : reply.messages) publish_for(session, std::move(message));
+  for (size_t i = 0; i < reply.messages.size() && !has_published; ++i)
+    publish_unannounced(session, std::move(reply.messages[i]));
   return reply.resp;
 }
 
@@ -255,9 +264,10 @@ void run_script(Session& session, Arguments arguments, const ScriptText* script)
   const auto keys = static_cast<uint32_t>(plan.commands.size() - 1);
   session.send_program(
       {.commands = plan.commands, .keyspace = session.keyspace(), .branches = {.compares = keys}}, plan.traits,
-      [&session, pause = Pause(session, plan.pauses ? Wait::kProgram : Wait::kNone)](
-          uint64_t slot, const api::WriteReply& done) mutable {
-        const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back()) : "";
+      [](const api::WriteReply& done) { return messages_of_script(done.results.back()); },
+      [&session, pause = Pause(session, plan.pauses ? Wait::kProgram : Wait::kNone), publishes = plan.traits.publishes](
+          uint64_t slot, const api::WriteReply& done, const ReceiverCounts&) mutable {
+        const std::string_view resp = done.status.ok() ? finish_script(session, done.results.back(), publishes) : "";
         pause.end();
         session.complete(slot,
                          [&](Reply& reply) { done.status.ok() ? reply.encoded(resp) : reply.error(done.status); });

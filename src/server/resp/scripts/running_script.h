@@ -18,6 +18,7 @@ class RunningScript : public commands::ProgramCall {
   // These answer the current call.
   virtual void select(std::string_view database) = 0;
   virtual void publish_later(Arguments words, bool is_sharded) = 0;
+  virtual void show_counts(Arguments words) = 0;
 
  protected:
   ~RunningScript() = default;

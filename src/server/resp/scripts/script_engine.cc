@@ -14,6 +14,7 @@
 #include "base/text.h"
 #include "lua/interpreter.h"
 #include "server/audited_requests.h"
+#include "server/resp/pubsub/pubsub_counts.h"
 #include "server/resp/scripts/running_script.h"
 #include "server/resp/scripts/script_cache.h"
 
@@ -59,8 +60,8 @@ Result<AskedScript> read_script(const api::Script& encoded) {
 class ScriptCalls final : public lua::Host, private RunningScript {
  public:
   ScriptCalls(const AskedScript& request, const lua::Shebang& shebang, const acl::User& user, api::ScriptStore& store,
-              const CountReceivers& count)
-      : count_receivers_(count),
+              const FindPubSub& pubsub)
+      : pubsub_(pubsub),
         request_(request),
         user_(user),
         store_(store),
@@ -194,9 +195,17 @@ class ScriptCalls final : public lua::Host, private RunningScript {
                                 kScriptMessagesBytesMax, kChannelBytesMax));
     }
     messages_.push_back({.is_sharded = is_sharded, .channel = std::string(words[1]), .payload = std::string(words[2])});
-    uint64_t receivers = request_.counts_all && count_receivers_ ? count_receivers_(words[1], is_sharded) : 0;
+    uint64_t receivers = 0;
+    if (request_.counts_all && pubsub_)
+      receivers =
+          pubsub_().count_receivers(words[1], is_sharded) + pubsub_().distant().count_receivers(words[1], is_sharded);
     for (const Audience& each : request_.audiences) receivers += each.gets(words[1], is_sharded) ? each.size : 0;
     reply_->integer(static_cast<int64_t>(receivers));
+  }
+
+  void show_counts(Arguments words) override {
+    if (!pubsub_) return refuse_unsupported(command());
+    write_pubsub_counts(*reply_, pubsub_(), subcommand_of(command()), words, request_.counts_all);
   }
 
   void select(std::string_view database) override {
@@ -210,7 +219,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
     status.ok() ? reply_->ok() : reply_->error(status);
   }
 
-  const CountReceivers& count_receivers_;
+  const FindPubSub& pubsub_;
   const AskedScript& request_;
   const acl::User& user_;
   api::ScriptStore& store_;
@@ -250,8 +259,8 @@ lua::End call_directly(lua::Host& calls, lua::Words words, int protocol, std::st
 
 class LuaEngine final : public api::ScriptEngine {
  public:
-  LuaEngine(access::Access* access, CountReceivers count, std::shared_ptr<lua::CompiledTexts> shared)
-      : access_(access), count_receivers_(std::move(count)), interpreter_(std::move(shared)) {}
+  LuaEngine(access::Access* access, FindPubSub pubsub, std::shared_ptr<lua::CompiledTexts> shared)
+      : access_(access), pubsub_(std::move(pubsub)), interpreter_(std::move(shared)) {}
 
   Status run(const api::Script& script, api::ScriptStore& store, api::CommandResult& result) override {
     const Result<AskedScript> request = read_script(script);
@@ -273,7 +282,7 @@ class LuaEngine final : public api::ScriptEngine {
       result.value = write_fields(ScriptReply{.resp = reply});
       return {};
     }
-    ScriptCalls calls(*request, *shebang, account->user, store, count_receivers_);
+    ScriptCalls calls(*request, *shebang, account->user, store, pubsub_);
     const bool only_calls = request->text == kCallingScript && !request->arguments.empty();
     const lua::End end = only_calls ? call_directly(calls, request->arguments, protocol, reply)
                                     : interpreter_.run({request->sha, request->text, request->keys, request->arguments,
@@ -317,16 +326,16 @@ class LuaEngine final : public api::ScriptEngine {
   access::Access* const access_;
   std::shared_ptr<const access::UserTable> users_;
   uint64_t users_version_ = 0;
-  const CountReceivers count_receivers_;
+  const FindPubSub pubsub_;
   lua::Interpreter interpreter_;
   absl::flat_hash_map<std::string, bool> uses_other_keys_;  // by the SHA-1 of the script
 };
 
 }  // namespace
 
-std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count,
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, FindPubSub pubsub,
                                                       std::shared_ptr<lua::CompiledTexts> shared) {
-  return std::make_unique<LuaEngine>(access, std::move(count), std::move(shared));
+  return std::make_unique<LuaEngine>(access, std::move(pubsub), std::move(shared));
 }
 
 }  // namespace flux::server::resp

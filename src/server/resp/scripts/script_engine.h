@@ -37,11 +37,11 @@ struct UndeclaredReads {
 // string, and so takes quadratic time for many long keys that are alike.
 inline constexpr std::string_view kCallingScript = "return redis.pcall(unpack(ARGV)) -- for MULTI";
 
-// Counts the subscriptions in the cluster that a message reaches. Any thread.
-using CountReceivers = std::function<size_t(std::string_view channel, bool is_sharded)>;
+// Returns the subscriptions that the node knows. Any thread.
+using FindPubSub = std::function<PubSub&()>;
 
 // `access` must outlive the engine. Null: everybody may do everything.
-std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, CountReceivers count = nullptr,
+std::unique_ptr<api::ScriptEngine> make_script_engine(access::Access* access, FindPubSub pubsub = nullptr,
                                                       std::shared_ptr<lua::CompiledTexts> shared = nullptr);
 
 }  // namespace flux::server::resp

@@ -111,19 +111,13 @@ void turn_tracking_on(Session& session, TrackingOptions options, std::optional<i
   PendingReply pending = session.defer(Wait::kFeed);
   const bool is_in_exec = session.is_in_exec();
   if (!redirect) return start_tracking(std::move(pending), std::move(options), is_in_exec);
-  const auto target = std::make_shared<TrackingOptions::Redirect>(static_cast<uint64_t>(*redirect));
-  session.context().door.visit_sessions(
-      session.context().loop,
-      [target](Session& each) {
-        if (each.info().id == target->id) target->loop = &each.context().loop;
-      },
-      [pending = std::move(pending), target, is_in_exec, options = std::move(options)]() mutable {
-        options.redirect = *target;
-        if (target->loop != nullptr) return start_tracking(std::move(pending), std::move(options), is_in_exec);
-        pending.finish([](Reply& reply) {
-          reply.error("ERR no connection with that ID is here; REDIRECT needs both at the same node or gateway");
-        });
-      });
+  find_target(session, static_cast<uint64_t>(*redirect),
+              [pending = std::move(pending), is_in_exec,
+               options = std::move(options)](const std::optional<TrackingOptions::Redirect>& target) mutable {
+                options.redirect = target;
+                if (target) return start_tracking(std::move(pending), std::move(options), is_in_exec);
+                pending.finish([](Reply& reply) { reply.error("ERR no connection has the ID of REDIRECT"); });
+              });
 }
 
 int64_t redirect_of(const Tracking* tracking) { return tracking != nullptr ? tracking->redirect_id() : -1; }

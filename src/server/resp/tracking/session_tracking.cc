@@ -34,20 +34,6 @@ void receive_invalidation(Session& session, Invalidation message, bool is_redire
   });
 }
 
-void on_redirect_broken(Session& session, uint64_t id) {
-  const auto gone = static_cast<int64_t>(id);
-  if (session.tracking() == nullptr || session.tracking()->redirect_id() != gone ||
-      session.tracking()->is_redirect_broken())
-    return;
-  session.tracking()->set_redirect_broken();
-  if (session.settings().protocol == 2 || session.is_closing()) return;
-  push_between_replies(session, [gone](Reply& reply) {
-    reply.push(2);
-    reply.bulk("tracking-redir-broken");
-    reply.integer(gone);
-  });
-}
-
 }  // namespace
 
 api::KeyspaceRef TrackingLink::keyspace() const { return session_.keyspace(); }
@@ -66,28 +52,67 @@ std::shared_ptr<TrackedKeyspace> TrackingLink::open_tracked(api::KeyspaceRef key
   return session_.context().tracked_keyspaces->open(*feeds_of(session_), session_.principal().caller(), keyspace);
 }
 
-bool TrackingLink::holds_messages() const {
+bool TrackingLink::tracks_for_itself() const {
   const Tracking* const tracking = session_.tracking();
-  return tracking != nullptr && session_.settings().protocol == 3 && !tracking->options().redirect;
+  return tracking != nullptr && protocol() == 3 && !tracking->options().redirect;
 }
 
-void TrackingLink::await_invalidations() { session_.tracking()->await_invalidations(); }
+bool TrackingLink::holds_messages() const {
+  return tracks_for_itself() || (target_ != nullptr && target_->has_sources());
+}
 
-void TrackingLink::release_messages() { session_.subscriptions().release(); }
+int TrackingLink::protocol() const { return session_.settings().protocol; }
+
+void TrackingLink::await_invalidations() {
+  if (target_ == nullptr || !target_->has_sources()) {
+    if (tracks_for_itself()) return session_.tracking()->await_invalidations();
+    return session_.subscriptions().release_all();
+  }
+  target_->await_sources([this] {
+    tracks_for_itself() ? session_.tracking()->await_invalidations() : session_.subscriptions().release();
+  });
+}
+
+void TrackingLink::release_messages() {
+  if (source() != nullptr) source_->on_caught_up();
+  if (target_ == nullptr || !target_->is_waiting()) session_.subscriptions().release();
+}
 
 void TrackingLink::send_invalidation(Invalidation message) {
-  const std::optional<TrackingOptions::Redirect>& redirect = session_.tracking()->options().redirect;
-  if (!redirect) return receive_invalidation(session_, std::move(message), false);
-  if (session_.tracking()->is_redirect_broken()) return;
-  auto deliver = [&door = session_.context().door, &home = session_.context().loop, from = session_.info().id,
-                  to = *redirect, message = std::move(message)]() mutable {
-    Session* const target = door.find_session(*to.loop, to.id);
-    if (target != nullptr) return receive_invalidation(*target, std::move(message), true);
-    home.post([&door, &home, from, gone = to.id] {
-      if (Session* const source = door.find_session(home, from)) on_redirect_broken(*source, gone);
-    });
-  };
-  redirect->loop == &session_.context().loop ? deliver() : redirect->loop->post(std::move(deliver));
+  source() != nullptr ? source_->send(std::move(message)) : receive_invalidation(session_, std::move(message), false);
+}
+
+RedirectSource* TrackingLink::source() {
+  const Tracking* const tracking = session_.tracking();
+  if (tracking == nullptr || !tracking->options().redirect) return nullptr;
+  const TrackingOptions::Redirect& wanted = *tracking->options().redirect;
+  if (source_ == nullptr || source_->target() != wanted) source_ = std::make_unique<RedirectSource>(session_, wanted);
+  return source_.get();
+}
+
+bool TrackingLink::catch_up_for(const RedirectNews& question) {
+  if (source() == nullptr || source_->target().id != question.from) return false;
+  source_->catch_up(question.question);
+  return true;
+}
+
+void TrackingLink::on_redirect_broken(uint64_t target) {
+  Tracking* const tracking = session_.tracking();
+  const auto gone = static_cast<int64_t>(target);
+  if (tracking == nullptr || tracking->redirect_id() != gone || tracking->is_redirect_broken()) return;
+  tracking->set_redirect_broken();
+  if (protocol() == 2 || session_.is_closing()) return;
+  push_between_replies(session_, [gone](Reply& reply) {
+    reply.push(2);
+    reply.bulk("tracking-redir-broken");
+    reply.integer(gone);
+  });
+}
+
+void TrackingLink::hear(const RedirectNews& news) {
+  if (news.are_all_keys || !news.keys.empty()) receive_invalidation(session_, {news.keys}, true);
+  if (target_ == nullptr) target_ = std::make_unique<RedirectTarget>(session_);
+  target_->hear(news);
 }
 
 }  // namespace flux::server::resp

@@ -34,7 +34,9 @@ struct TrackingOptions {
   // The connection that gets the invalidations instead.
   struct Redirect {
     uint64_t id = 0;
-    env::Loop* loop = nullptr;
+    env::Loop* loop = nullptr;  // null: it is at another node or gateway
+    std::string birth = {};     // see RedirectNews
+    bool operator==(const Redirect&) const = default;
   };
   Mode mode = Mode::kReads;
   Prefixes prefixes;              // not empty with kBroadcast, otherwise empty

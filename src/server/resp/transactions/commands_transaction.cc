@@ -80,17 +80,16 @@ class Execution final : private commands::ProgramCall {
       return connection.reply_error("EXECABORT Transaction discarded because of: " + status.message());
     }
     if (self.pauses_) self.pause_ = Pause(connection, Wait::kProgram);
-    if (commands.empty() && !self.traits_.publishes) return self.finish(connection.open_slot(), {});
-    if (commands.empty()) {
-      return connection.replies().await_turn(
-          connection.open_slot(), [execution = std::move(execution)](uint64_t slot) { execution->finish(slot, {}); },
-          ReplyQueue::AtClose::kRuns);
-    }
+    if (commands.empty() && !self.traits_.publishes) return self.finish(connection.open_slot(), {}, {});
     self.traits_.bytes = self.encoded_.size();
-    connection.send_program({.commands = commands, .keyspace = *self.keyspace_, .branches = {.compares = self.guards_}},
-                            self.traits_, [execution = std::move(execution)](uint64_t slot, api::WriteReply reply) {
-                              execution->finish(slot, std::move(reply));
-                            });
+    connection.send_program(
+        {.commands = commands,
+         .keyspace = self.keyspace_.value_or(api::KeyspaceRef()),
+         .branches = {.compares = self.guards_}},
+        self.traits_, [&self](const api::WriteReply& reply) { return self.messages_of(reply.results); },
+        [execution = std::move(execution)](uint64_t slot, api::WriteReply reply, const ReceiverCounts& counts) {
+          execution->finish(slot, std::move(reply), counts);
+        });
   }
 
  private:
@@ -99,6 +98,7 @@ class Execution final : private commands::ProgramCall {
     size_t commands = 0;
     StepFormat format;
     std::string reply;
+    size_t message = 0;  // its place among those of the transaction
   };
 
   Status make_program(std::vector<api::Command>& commands) {
@@ -162,9 +162,13 @@ class Execution final : private commands::ProgramCall {
       const acl::Use use = use_of(*queued.command, transaction_->arguments_of(queued));
       if (!use.keys.empty()) first_key_ = use.keys.front();
     }
-    const auto is_script = [](const Transaction::Queued& each) { return each.command->in_multi == InMulti::kScript; };
-    if (!first_key_ && (last_write_ != nullptr || std::ranges::any_of(transaction_->queue(), is_script)))
-      first_key_ = "";
+    if (!first_key_ && (last_write_ != nullptr || has_scripts())) first_key_ = "";
+  }
+
+  bool has_scripts() const {
+    return std::ranges::any_of(transaction_->queue(), [](const Transaction::Queued& each) {
+      return each.command->in_multi == InMulti::kScript;
+    });
   }
 
   void plan_step(const Transaction::Queued& queued) {
@@ -173,8 +177,10 @@ class Execution final : private commands::ProgramCall {
     Step& step = steps_.emplace_back();
     if (&queued == last_write_) last_write_ = nullptr;
     if (!is_still_allowed(planned, arguments)) return;
-    const bool is_message = planned.publishes() && relay_of(*session_) == nullptr;
-    if (planned.is_audited() && (!planned.needs_connection() || planned.flushes || is_message)) [[unlikely]]
+    const bool is_message = planned.publishes() && !has_subscribed_ && arguments[1].size() <= kChannelBytesMax;
+    has_subscribed_ = has_subscribed_ || (planned.names_channels() && !planned.publishes() && !has_scripts());
+    const bool is_audited_here = is_message ? relay_of(*session_) == nullptr : !planned.needs_connection();
+    if (planned.is_audited() && (is_audited_here || planned.flushes)) [[unlikely]]
       audits_.emplace_back(steps_.size() - 1, audit_command(session_->principal(), planned, arguments, selected_name_));
     if (!planned.needs_connection()) return plan(planned, arguments);
     if (planned.runs_script()) return plan_script(planned, arguments, queued.script.get());
@@ -268,7 +274,28 @@ class Execution final : private commands::ProgramCall {
   bool may_select(std::string_view database) override { return session_->may_select(database); }
   Result<api::KeyspaceRef> find_keyspace(std::string_view name) override { return session_->find_keyspace(name); }
 
-  void finish(uint64_t slot, api::WriteReply done) {
+  bool do_guards_hold(std::span<const api::CommandResult> results) const {
+    return std::ranges::all_of(results.first(guards_), &api::CommandResult::applied);
+  }
+
+  std::vector<Message> messages_of(std::span<const api::CommandResult> results) {
+    std::vector<Message> messages;
+    if (!do_guards_hold(results)) return messages;
+    size_t end = guards_;
+    for (size_t i = 0; i < steps_.size(); ++i) {
+      Step& step = steps_[i];
+      const Transaction::Queued& queued = transaction_->queue()[i];
+      end += step.commands;
+      step.message = messages.size();
+      if (step.kind == Step::Kind::kMessage)
+        messages.push_back(message_of(*queued.command, transaction_->arguments_of(queued)).value());
+      if (step.kind == Step::Kind::kScript)
+        std::ranges::move(messages_of_script(results[end - 1]), std::back_inserter(messages));
+    }
+    return messages;
+  }
+
+  void finish(uint64_t slot, api::WriteReply done, const ReceiverCounts& counts) {
     for (auto& [step, line] : audits_) {
       if (!done.status.ok()) line.end(done.status);
     }
@@ -282,17 +309,16 @@ class Execution final : private commands::ProgramCall {
     std::string first;
     Reply reply(first, protocol_);
     const std::span<api::CommandResult> results = done.results;
-    const auto holds = [](const api::CommandResult& guard) { return guard.applied; };
     if (done.status.code() == ErrorCode::kOutOfMemory) {
       reply.error("EXECABORT Transaction discarded because of: " + api::resp_error(done.status));
     } else if (!done.status.ok()) {
       reply.error(done.status);
-    } else if (!std::all_of(results.begin(), results.begin() + guards_, holds)) {
+    } else if (!do_guards_hold(results)) {
       reply.null_array();
       for (auto& [step, line] : audits_) line.end_as("failed: a watched key has changed");
     } else {
       reply.array(steps_.size());
-      write_elements(results.subspan(guards_), first);
+      write_elements(results.subspan(guards_), counts, first);
       for (auto& [step, line] : audits_) line.end_with_reply(steps_[step].reply);
       if (pauses_) session_->replies().join_from(slot);
     }
@@ -301,7 +327,7 @@ class Execution final : private commands::ProgramCall {
   }
 
   // Appends the elements to `first`. From the first command of the connection on, each has a slot of its own.
-  void write_elements(std::span<api::CommandResult> results, std::string& first) {
+  void write_elements(std::span<api::CommandResult> results, const ReceiverCounts& counts, std::string& first) {
     bool has_slots = false;
     for (size_t i = 0; i < steps_.size(); ++i) {
       Step& step = steps_[i];
@@ -315,9 +341,8 @@ class Execution final : private commands::ProgramCall {
       results = results.subspan(step.commands);
       Reply reply(step.reply, protocol_);
       if (step.kind == Step::Kind::kCommands) step.format.write(own, reply);
-      if (step.kind == Step::Kind::kScript) reply.encoded(finish_script(*session_, own.back()));
-      if (step.kind == Step::Kind::kMessage)
-        publish_at_node(*session_, *queued.command, transaction_->arguments_of(queued), reply);
+      if (step.kind == Step::Kind::kScript) reply.encoded(finish_script(*session_, own.back(), traits_.publishes));
+      if (step.kind == Step::Kind::kMessage) write_count(reply, counts[step.message]);
       if (!has_slots) first += step.reply;
       if (has_slots) session_->reply([&](Reply& out) { out.encoded(step.reply); });
     }
@@ -335,6 +360,8 @@ class Execution final : private commands::ProgramCall {
   const Transaction::Queued* last_write_ = nullptr;  // until this is planned, commands that list keys run as scripts
   uint32_t guards_ = 0;
   size_t connection_commands_ = 0;
+  // So the later messages must wait for the commands of the connection. Not beside scripts, whose messages cannot.
+  bool has_subscribed_ = false;
   std::vector<Step> steps_;  // one for each queued command
   std::string encoded_;      // a request for each step that has commands
   bool pauses_ = false;      // later requests of the connection wait for this one

@@ -11,6 +11,7 @@
 
 #include "server/resp/command.h"
 #include "server/resp/pipeline/request_order.h"
+#include "server/resp/pubsub/pubsub.h"
 #include "server/resp/scripts/function_set.h"
 #include "server/resp/scripts/script_cache.h"
 
@@ -37,13 +38,12 @@ class Transaction {
 
   void add(const Command& command, Arguments arguments, ScriptPtr script);
   const std::vector<Queued>& queue() const { return queue_; }
-  // Completes the touch of the EXEC. `relays_messages`: a PUBLISH has no reply at once, as at a gateway.
-  void add_to(Touch& touch, bool relays_messages) const {
+  // Completes the touch of the EXEC.
+  void add_to(Touch& touch) const {
     for (const Queued& each : queue_) {
       const Command& command = *each.command;
       touch.wakes = touch.wakes || command.wakes_waiters;
-      if (command.needs_connection() && !command.runs_script() && (relays_messages || !command.publishes()))
-        touch.reads_afterwards = true;
+      if (command.needs_connection() && !command.runs_script() && !command.publishes()) touch.reads_afterwards = true;
     }
   }
   // Valid until the next call of any member.
@@ -121,9 +121,8 @@ struct ScriptPlan {
   bool pauses = false;
 };
 
-// Publishes the message of a PUBLISH or SPUBLISH, and writes its reply. REQUIRES: this is no gateway.
-void publish_at_node(Session& session, const Command& command, Arguments arguments, Reply& reply);
-// Publishes the messages of a committed script, and returns its reply, which points into `result`.
-std::string_view finish_script(Session& session, const api::CommandResult& result);
+std::vector<Message> messages_of_script(const api::CommandResult& result);
+// Returns the reply of a committed script, which points into `result`. Unless it `has_published`, it does so now.
+std::string_view finish_script(Session& session, const api::CommandResult& result, bool has_published);
 
 }  // namespace flux::server::resp
