@@ -304,6 +304,8 @@ def test_a_follower_that_was_away_catches_up_by_snapshot():
         with cluster:
             away = cluster.follower()
             away.kill()
+            # A leader keeps its log for a follower that it has heard lately.
+            wait_for("the silence", lambda: "is silent" in cluster.leader().log.read_text())
             data = redis.Redis(port=cluster.leader().resp)
             pipeline = data.pipeline(transaction=False)
             for i in range(40_000):
