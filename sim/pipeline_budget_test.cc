@@ -70,6 +70,12 @@ TEST_P(Sandwiches, no_program_and_no_message_is_a_barrier) {
     EXPECT_LE(syncs_with(requests), kSyncsMax) << requests;
 }
 
+TEST_P(Sandwiches, a_transaction_in_a_round_keeps_the_guard_of_its_watch) {
+  client_.exchange("WATCH watched\nSET watched 1\n");
+  EXPECT_EQ(client_.exchange("SET k0 v\nGET k0\nMULTI\nSET guarded 1\nEXEC\nGET guarded\n"),
+            "+OK\r\n$1\r\nv\r\n+OK\r\n+QUEUED\r\n*-1\r\n$-1\r\n+PONG\r\n");
+}
+
 INSTANTIATE_TEST_SUITE_P(NodesAfterLeader, Sandwiches, ::testing::Values(0, 1));
 
 }  // namespace
