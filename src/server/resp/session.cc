@@ -101,6 +101,7 @@ Session::~Session() { detach(); }
 void Session::detach() {
   is_detached_ = true;
   replies_.is_closed() ? blocking_.hang_up() : blocking_.abandon();
+  if (!replies_.is_closed()) mixed_.abandon();
   monitor_.reset();
   tracking_link_.detach();
   tracking_.reset();

@@ -172,6 +172,14 @@ bool MixedPipeline::make_way() {
   return empty();
 }
 
+void MixedPipeline::abandon() {
+  for (Queued& queued : queue_) {
+    if (queued.whole == nullptr) continue;
+    queued.whole->open = nullptr;
+    queued.whole->done = [](const api::WriteReply&) {};
+  }
+}
+
 void MixedPipeline::send() {
   while (!empty() && links_under_way_ == 0 && opening_ == 0) {
     Queued& next = queue_[first_];

@@ -63,6 +63,8 @@ class MixedPipeline {
   // The next request cannot wait here. Returns whether it may begin; otherwise it must wait while holds_back().
   bool make_way();
   bool holds_back() const { return is_awaited_ && !empty(); }
+  // The door ends. Drops the callbacks of the requests, which would keep the connection alive for ever.
+  void abandon();
 
  private:
   // The parts of a whole request beside its commands.
