@@ -80,14 +80,20 @@ class RegionKeeper final : public Actor {
     std::ignore = change(api::PreferLeaders{{fmt::format("r{}", rng_.below(cluster_.knobs().regions))}});
   }
 
+  // Also true if the group has no voter in the preferred region.
+  bool has_preferred_leader(GroupId group, const api::Topology& topology) {
+    const std::optional<size_t> leader = cluster_.leader(group);
+    if (!leader) return false;
+    const auto is_preferred = [&](NodeId node) { return topology.leader_rank(node) == 0; };
+    return is_preferred(cluster_.node_id(*leader)) ||
+           std::ranges::none_of(cluster_.replica(*leader, group)->core().membership().voters, is_preferred);
+  }
+
   void audit() override {
     const auto are_preferred = [this] {
       const node::ClusterStatePtr state = controller();
-      return state != nullptr && std::ranges::all_of(state->config->groups, [&](const auto& each) {
-               const std::optional<size_t> leader = cluster_.leader(each.first);
-               const auto is_preferred = [&](NodeId node) { return state->topology->leader_rank(node) == 0; };
-               if (!each.second.alive() || std::ranges::none_of(each.second.voters, is_preferred)) return true;
-               return leader && is_preferred(cluster_.node_id(*leader));
+      return state != nullptr && std::ranges::all_of(cluster_.all_groups(), [&](GroupId group) {
+               return has_preferred_leader(group, *state->topology);
              });
     };
     // A node whose disk was late or full asks for no leadership for a minute.
