@@ -317,13 +317,16 @@ class Trial {
 
   bool clients_idle() const { return workload_.idle() && transactions_.idle() && later_transactions_.idle(); }
 
-  // A seed may limit moves to some KiB a second, of which each worker has a share.
+  // A seed may limit moves to some KiB a second, of which each worker has a share. It may also give a chunk only one
+  // record, and each chunk takes a commit and a rest of four times as long.
   Micros time_to_move_all() {
     const Knobs& knobs = cluster_.knobs();
     if (knobs.node.move_bytes_per_second == 0) return Micros(0);
     uint64_t bytes = 0;
     for (const GroupId id : invariants_.groups()) bytes += invariants_.of(id).replay().machine().engine().data_bytes();
-    return Millis(1'000 * bytes * knobs.workers / knobs.node.move_bytes_per_second);
+    constexpr uint64_t kChunkMillis = 25;
+    return Millis(1'000 * bytes * knobs.workers / knobs.node.move_bytes_per_second +
+                  kChunkMillis * bytes / knobs.node.shard_chunk_bytes);
   }
 
   bool settle(bool all) {
