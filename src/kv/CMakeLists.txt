@@ -1,5 +1,5 @@
 flux_library(kv
-  SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc sessions.cc speculation.cc shards.cc config_cuts.cc
+  SOURCES change_feeds.cc record_format.cc entry_codec.cc shard_command.cc numbers.cc draft.cc script_run.cc sessions.cc speculation.cc shards.cc config_cuts.cc
     state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc reader.cc
     apply_eviction.cc apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_read.cc snapshot_store.cc string_history.cc
     txn_participant.cc batch_data.cc batch_run.cc locks.cc prepared_effects.cc txn_step.cc

@@ -381,14 +381,8 @@ void BatchRun::on_part_change(Draft&, const PartChange& change) {
 // --- The store of a script -------------------------------------------------------------------------------------------
 
 api::WriteReply BatchRun::run(std::span<const api::Command> commands) {
-  for (const api::Command& command : commands) {
-    if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
-  }
-  state_.entry.returned_bytes = 0;  // the interpreter limits what a script keeps
-  api::WriteReply reply;
-  if (failure_.ok()) failure_ = executor_.run_commands(commands, {}, version_, reply);
-  reply.status = failure_;
-  return reply;
+  abort_beyond_limits(commands);
+  return run_unless_failed(commands, state_, executor_, version_);
 }
 
 Status BatchRun::for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) {
@@ -396,25 +390,8 @@ Status BatchRun::for_each_key(std::string_view from, absl::FunctionRef<bool(std:
   if (!spoiled_.empty()) return failure_ = needs_spoiled_key();
   if (!data_.need_lock(all)) return failure_ = {ErrorCode::kUnavailable, "the keyspace is not locked yet"};
   const bool is_cleared = std::ranges::find(cleared_, all) != cleared_.end();
-  std::string key;
-  Record record;
-  for (Draft::Walk walk(state_.draft, std::max<std::string_view>(from, all.start), all.end, is_cleared);
-       !must_stop();) {
-    const Result<bool> more = walk.next(key, record);
-    if (!more.ok()) failure_ = more.status();
-    if (!more.ok() || !*more) break;
-    if (!record.expired_at(executor_.now()) && !visit(api::decoded_key(key))) break;
-  }
-  return failure_;
-}
-
-void BatchRun::abort(std::string_view why) {
-  if (failure_.ok()) failure_ = nothing_written(ErrorCode::kPrecondition, why);
-}
-
-bool BatchRun::must_stop() {
-  if (failure_.ok() && environment_->must_stop()) failure_ = {ErrorCode::kCancelled, "the script had to stop"};
-  return !failure_.ok();
+  const std::string_view start = std::max<std::string_view>(from, all.start);
+  return visit_live_keys(Draft::Walk(state_.draft, start, all.end, is_cleared), executor_.now(), visit);
 }
 
 }  // namespace flux::kv

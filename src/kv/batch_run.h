@@ -31,10 +31,7 @@ struct BatchSetting {
 // Notes the keys and ranges that a request names as misses of `data`.
 void name_keys(const api::DecodedRequest& request, const BatchSetting& setting, const BatchData& data);
 
-class BatchRun final : private Evaluator,
-                       private api::ScriptStore,
-                       private ChangeSink,
-                       private types::WorkMeter::Supervisor {
+class BatchRun final : private Evaluator, private ScriptRun, private ChangeSink {
  public:
   // `engine` is never used. The other arguments must outlive the run.
   BatchRun(const BatchSetting& setting, const BatchData& data, engine::Engine& engine);
@@ -80,7 +77,6 @@ class BatchRun final : private Evaluator,
   // api::ScriptStore
   api::WriteReply run(std::span<const api::Command> commands) override;
   Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
-  void abort(std::string_view why) override;
   api::KeyspaceRef keyspace() const override { return keyspaces_.present(); }
   std::optional<api::KeyspaceRef> find_keyspace(std::string_view name) override {
     const std::optional<api::KeyspaceRef> found = setting_.find_keyspace(name);
@@ -88,12 +84,6 @@ class BatchRun final : private Evaluator,
     return found;
   }
   std::optional<uint64_t> random_seed() const override { return seed_; }
-  WallMillis wall_now() const override { return environment_->wall_now(); }
-  bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
-  api::CommitCopies commit_copies() const override { return environment_->copies; }
-  bool must_stop() override;
-  // types::WorkMeter::Supervisor
-  bool may_go_on(uint64_t) override { return !must_stop(); }
 
   // ChangeSink
   void on_change(Draft& draft, const Change& change) override;
@@ -115,11 +105,9 @@ class BatchRun final : private Evaluator,
   bool has_spoiled_range_ = false;
 
   // The state of the request that runs.
-  const ScriptEnvironment* environment_ = nullptr;
   api::KeyspaceCursor keyspaces_{{}};
   uint64_t seed_ = 0;
   uint64_t client_ = 0;
-  Status failure_;
   std::vector<std::pair<std::string, std::string>> new_claimants_;  // claim and key
   // The places in effects_ of its newest change of each key, and of each part.
   absl::flat_hash_map<std::string, size_t> stored_;

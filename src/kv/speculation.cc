@@ -49,10 +49,6 @@ size_t count_written_keys(std::span<const api::Command> program, api::Branches g
 
 }  // namespace
 
-Status nothing_written(ErrorCode code, std::string_view why) {
-  return {code, fmt::format("{}; nothing was written", why)};
-}
-
 Evaluation Evaluation::without_effects(api::WriteReply reply, const std::optional<api::Origin>& origin) {
   const bool logs_reply = origin && reply.results.size() + api::value_bytes_of(reply) <= kLoggedReplyBytesMax;
   std::string results;
@@ -379,35 +375,17 @@ Result<Evaluation> Speculation::make_program(const api::DecodedRequest& request,
 // --- The store of a script -------------------------------------------------------------------------------------------
 
 api::WriteReply Speculation::run(std::span<const api::Command> commands) {
-  for (const api::Command& command : commands) {
-    if (const Status status = api::check_limits(command); !status.ok()) abort(status.message());
-  }
+  abort_beyond_limits(commands);
   if (failure_.ok() && !serves(keyspace(), commands)) leave_group();
-  state_.entry.returned_bytes = 0;  // the interpreter limits what a script keeps
-  api::WriteReply reply;
-  if (failure_.ok()) failure_ = executor_.run_commands(commands, {}, version_, reply);
-  reply.status = failure_;
-  return reply;
+  return run_unless_failed(commands, state_, executor_, version_);
 }
 
 Status Speculation::for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) {
   const api::KeyRange all = api::keyspace_range(keyspace());
   if (!shards_.serves(all.start, all.end)) leave_group();
   has_listed_keys_ = true;
-  std::string key;
-  Record record;
-  for (Draft::Walk walk(state_.draft, std::max<std::string_view>(from, all.start), all.end, has_flushed_);
-       !must_stop();) {
-    const Result<bool> more = walk.next(key, record);
-    if (!more.ok()) failure_ = more.status();
-    if (!more.ok() || !*more) break;
-    if (!record.expired_at(executor_.now()) && !visit(api::decoded_key(key))) break;
-  }
-  return failure_;
-}
-
-void Speculation::abort(std::string_view why) {
-  if (failure_.ok()) failure_ = nothing_written(ErrorCode::kPrecondition, why);
+  const std::string_view start = std::max<std::string_view>(from, all.start);
+  return visit_live_keys(Draft::Walk(state_.draft, start, all.end, has_flushed_), executor_.now(), visit);
 }
 
 void Speculation::leave_group() {
@@ -415,11 +393,6 @@ void Speculation::leave_group() {
   const bool has_transactions = state_.cluster_version() >= kVersion2;
   if (failure_.ok())
     failure_ = nothing_written(has_transactions ? ErrorCode::kCrossShard : ErrorCode::kPrecondition, kWhy);
-}
-
-bool Speculation::must_stop() {
-  if (failure_.ok() && environment_->must_stop()) failure_ = {ErrorCode::kCancelled, "the script had to stop"};
-  return !failure_.ok();
 }
 
 }  // namespace flux::kv

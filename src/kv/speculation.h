@@ -12,13 +12,10 @@
 #include <string>
 
 #include "api/command_scope.h"
-#include "api/script_engine.h"
+#include "kv/script_run.h"
 #include "kv/state_machine.h"
 
 namespace flux::kv {
-
-// The error of a request that is refused as a whole.
-Status nothing_written(ErrorCode code, std::string_view why);
 
 // From cluster version 3 on, the log lacks the results of a write if they are larger (api::lacks_results()).
 inline constexpr size_t kLoggedResultBytesMax = 8_MiB;
@@ -37,16 +34,7 @@ struct Evaluation {
   static Evaluation without_effects(api::WriteReply reply, const std::optional<api::Origin>& origin);
 };
 
-// Everything that scripts use and the state does not decide; see api::ScriptStore.
-struct ScriptEnvironment {
-  api::ScriptEngine& engine;
-  absl::FunctionRef<bool()> must_stop;
-  absl::FunctionRef<WallMillis()> wall_now;
-  bool is_out_of_memory = false;
-  api::CommitCopies copies = {};
-};
-
-class Speculation final : private Evaluator, private api::ScriptStore, private types::WorkMeter::Supervisor {
+class Speculation final : private Evaluator, private ScriptRun {
  public:
   enum class View : uint8_t {
     kLive,      // `base` must not change while this object exists
@@ -101,15 +89,8 @@ class Speculation final : private Evaluator, private api::ScriptStore, private t
   // api::ScriptStore
   api::WriteReply run(std::span<const api::Command> commands) override;
   Status for_each_key(std::string_view from, absl::FunctionRef<bool(std::string_view key)> visit) override;
-  void abort(std::string_view why) override;
   api::KeyspaceRef keyspace() const override { return executor_.keyspace(); }
   std::optional<api::KeyspaceRef> find_keyspace(std::string_view) override { return leave_group(), std::nullopt; }
-  WallMillis wall_now() const override { return environment_->wall_now(); }
-  bool is_out_of_memory() const override { return environment_->is_out_of_memory; }
-  api::CommitCopies commit_copies() const override { return environment_->copies; }
-  bool must_stop() override;
-  // types::WorkMeter::Supervisor
-  bool may_go_on(uint64_t) override { return !must_stop(); }
 
   GroupState* const base_;                            // null with View::kSnapshot
   const std::unique_ptr<engine::Snapshot> snapshot_;  // null with View::kLive
@@ -134,8 +115,6 @@ class Speculation final : private Evaluator, private api::ScriptStore, private t
   } program_;
 
   // The state of the request that is being evaluated.
-  const ScriptEnvironment* environment_ = nullptr;
-  Status failure_;
   bool has_listed_keys_ = false;
   bool has_dropped_guards_ = false;
   bool has_flushed_ = false;  // it has erased its keyspace, so nothing that it reads depends on other requests
