@@ -156,6 +156,20 @@ std::vector<std::string_view> split_list(std::string_view text) {
   return parts;
 }
 
+std::string percent_decoded(std::string_view text, bool* has_bad_escape) {
+  std::string out;
+  for (size_t i = 0; i < text.size(); ++i) {
+    if (text[i] == '%' && i + 2 < text.size() && hex_digit(text[i + 1]) >= 0 && hex_digit(text[i + 2]) >= 0) {
+      out += static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2]));
+      i += 2;
+      continue;
+    }
+    if (text[i] == '%' && has_bad_escape != nullptr) *has_bad_escape = true;
+    out += text[i];
+  }
+  return out;
+}
+
 std::optional<bool> parse_switch(std::string_view text) {
   const std::string word = lower(trimmed(text));
   if (word == "yes" || word == "true" || word == "on" || word == "y" || word == "1") return true;

@@ -6,6 +6,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -18,6 +19,9 @@ namespace flux {
 std::string_view trimmed(std::string_view text);
 // The trimmed parts between commas, including empty ones. A blank text has no parts.
 std::vector<std::string_view> split_list(std::string_view text);
+// Replaces the escapes of a URL, such as "%41". A '%' without two hexadecimal digits stands for itself, and sets
+// `has_bad_escape`. Spaces and the case of letters stay.
+std::string percent_decoded(std::string_view text, bool* has_bad_escape = nullptr);
 
 // yes, true, on, y or 1; no, false, off, n or 0.
 std::optional<bool> parse_switch(std::string_view text);

@@ -16,6 +16,17 @@ TEST(TypedValues, lists_are_trimmed) {
   EXPECT_TRUE(split_list(" \n").empty());
 }
 
+TEST(TypedValues, percent_escapes) {
+  bool is_bad = false;
+  EXPECT_EQ(percent_decoded("a%20b+%2541%2f", &is_bad), "a b+%41/");
+  EXPECT_FALSE(is_bad);
+  for (const char* text : {"%", "a%4", "%4g", "100% sure"}) {
+    is_bad = false;
+    EXPECT_EQ(percent_decoded(text, &is_bad), text);
+    EXPECT_TRUE(is_bad) << text;
+  }
+}
+
 TEST(TypedValues, switches) {
   for (const char* yes : {"yes", "True", "ON", " y", "1"}) EXPECT_EQ(parse_switch(yes), true) << yes;
   for (const char* no : {"No", "FALSE", "off\r", "n", "0"}) EXPECT_EQ(parse_switch(no), false) << no;

@@ -39,17 +39,6 @@ Status read_collector_url(std::string_view url, std::string_view suffix, bool is
   return {};
 }
 
-std::string percent_decoded(std::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    const bool is_escape =
-        text[i] == '%' && i + 2 < text.size() && hex_digit(text[i + 1]) >= 0 && hex_digit(text[i + 2]) >= 0;
-    out += is_escape ? static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2])) : text[i];
-    if (is_escape) i += 2;
-  }
-  return out;
-}
-
 // Adds the pairs of "NAME=VALUE,NAME=VALUE", whose values may have escapes like those of URLs.
 Status read_pairs(std::string_view text, std::string_view variable, std::map<std::string, std::string>& pairs) {
   for (const std::string_view pair : split_list(text)) {

@@ -36,20 +36,6 @@ std::string_view take_until(std::string_view& rest, char separator) {
   return first;
 }
 
-// A '%' without two hexadecimal digits stands for itself.
-std::string percent_decoded(std::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '%' && i + 2 < text.size() && hex_digit(text[i + 1]) >= 0 && hex_digit(text[i + 2]) >= 0) {
-      out += static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2]));
-      i += 2;
-    } else {
-      out += text[i];
-    }
-  }
-  return out;
-}
-
 Result<std::string> local_path(std::string_view path, std::string_view home) {
   if (path.find('\0') != kNowhere) return invalid_argument("a path cannot contain a zero byte");
   if (path != "~" && !path.starts_with("~/")) return std::string(path);

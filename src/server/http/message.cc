@@ -8,7 +8,7 @@
 
 #include "api/errors.h"
 #include "api/key_text.h"
-#include "base/text.h"
+#include "base/values.h"
 #include "server/access/principal.h"
 #include "server/http/json.h"
 
@@ -17,21 +17,14 @@ namespace {
 
 // `any`: the text may have any bytes, because it is a key. `form`: '+' is a space, as in all queries.
 Result<std::string> decode_percent(std::string_view text, bool any, bool form = false) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    char c = form && text[i] == '+' ? ' ' : text[i];
-    if (c == '%') {
-      if (i + 2 >= text.size() || hex_digit(text[i + 1]) < 0 || hex_digit(text[i + 2]) < 0) {
-        return Status(ErrorCode::kInvalidArgument, "the request has a bad percent escape");
-      }
-      c = static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2]));
-      i += 2;
-    }
-    if (!any && (static_cast<unsigned char>(c) < 0x20 || c == 0x7F)) {
-      return Status(ErrorCode::kInvalidArgument, "the path has a control character");
-    }
-    out += c;
-  }
+  std::string escaped(text);
+  if (form) std::ranges::replace(escaped, '+', ' ');
+  bool has_bad_escape = false;
+  std::string out = percent_decoded(escaped, &has_bad_escape);
+  if (has_bad_escape) return Status(ErrorCode::kInvalidArgument, "the request has a bad percent escape");
+  const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7F; };
+  if (!any && std::ranges::any_of(out, is_control))
+    return Status(ErrorCode::kInvalidArgument, "the path has a control character");
   return out;
 }
 
