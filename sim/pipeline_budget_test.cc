@@ -66,8 +66,22 @@ TEST_P(Sandwiches, no_program_and_no_message_is_a_barrier) {
        {"EVAL \"return redis.call('incr', KEYS[1])\" 1 c\n", "EVAL \"return redis.call('get', KEYS[1])\" 1 k0\n",
         "EVAL \"return redis.call('incr', ARGV[1])\" 0 c\n", "EVAL \"return redis.call('publish', 'c', 1)\" 0\n",
         "MULTI\nINCR c\nEXPIRE c 600\nEXEC\n", "MULTI\nGET c\nINCR c\nEXEC\n", "MULTI\nINCR c\nPUBLISH c 1\nEXEC\n",
-        "PUBLISH c 1\n", "SPUBLISH c 1\n", "ECHO 1\n", "XREAD STREAMS s 0\n"})
+        "PUBLISH c 1\n", "SPUBLISH c 1\n", "ECHO 1\n", "XREAD STREAMS s 0\n", "UNWATCH\n"})
     EXPECT_LE(syncs_with(requests), kSyncsMax) << requests;
+}
+
+TEST_P(Sandwiches, a_description_of_a_key_is_no_barrier_and_sees_the_write_before_it) {
+  for (const char* const request : {"OBJECT ENCODING k0\n", "OBJECT REFCOUNT k0\n", "MEMORY USAGE k0\n"}) {
+    EXPECT_LE(syncs_with(request), kSyncsMax) << request;
+    const auto alone = [&](const std::string& one) {
+      const std::string reply = client_.exchange(one);
+      return reply.substr(0, reply.rfind("+PONG"));
+    };
+    std::string pipeline, expected;
+    for (const std::string one : {"SET k0 7\n", request, "DEL k0\n", request, "HSET k0 f v\n", request, "DEL k0\n"})
+      pipeline += one, expected += alone(one);
+    EXPECT_EQ(alone(pipeline), expected);
+  }
 }
 
 TEST_P(Sandwiches, a_transaction_in_a_round_keeps_the_guard_of_its_watch) {

@@ -127,6 +127,7 @@ struct Particulars {
   bool flushes = false;            // it deletes keys that it does not name
   bool selects = false;            // later commands use its database
   bool watches = false;            // its keys guard the next transaction
+  bool asks_evictor = false;       // only the leader's memory has its answer, so it cannot be read in the log
   bool loads_script = false;       // a later EVALSHA of the same transaction finds it
   bool changes_libraries = false;  // a later FCALL of the same transaction sees that
   bool sets_caching = false;       // it decides whether the next command is tracked

@@ -142,9 +142,11 @@ void add_object_commands(Rows& rows) {
   rows.add("object|encoding", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kEncoding, format_get>,
            "Returns the name that Redis has for the form of the value.");
   rows.add("object|freq", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kUse, format_frequency>,
-           "Under an LFU policy, returns a number that grows with the logarithm of the key's uses.");
+           "Under an LFU policy, returns a number that grows with the logarithm of the key's uses.",
+           {.asks_evictor = true});
   rows.add("object|idletime", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kUse, format_idle_time>,
-           "Returns the seconds since the key was written; under an LRU or LFU policy, since it was used.");
+           "Returns the seconds since the key was written; under an LRU or LFU policy, since it was used.",
+           {.asks_evictor = true});
   rows.add("object|refcount", "key", 3, kKeyOfSubcommand, kReadsKeys, ask_object<kIfString, format_references>,
            "Returns the number of references that Redis would have.");
   rows.group = "server";

@@ -34,8 +34,7 @@ bool is_one_request(const Command& command, Arguments arguments, const Touch& to
   if (touch.effect == Effect::kWrite) return true;
   if (command.is_further_form != nullptr && std::ssize(arguments) != command.arity) return false;
   if (touch.has_one_key) return true;
-  // OBJECT, whose key is the second word, may need the leader's evictor.
-  if (command.row == nullptr && command.first_key != 1) return false;
+  if (command.asks_evictor || (command.row == nullptr && command.first_key == 0)) return false;
   return arguments.size() <= kQueuedReadKeysMax || (command.row == nullptr && command.last_key == 1);
 }
 
