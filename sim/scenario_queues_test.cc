@@ -148,6 +148,17 @@ TEST(ScenarioQueues, writes_behind_a_silent_waiter_end_in_order_with_or_without_
   }
 }
 
+TEST(ScenarioQueues, a_removal_behind_a_waiter_names_its_wait) {
+  Nodes nodes(406, 3);
+  const size_t leader = nodes.wait_leader();
+  Blocked waiter(nodes, leader, {"blpop", "q", "0"}, 1);
+  nodes.pass(Millis(100));
+  waiter.call->abandon();
+  ask_queue(nodes, leader, {"rpush", "q", "a"});
+  const Line pop = {"lpop", "q"};
+  EXPECT_EQ(to_string(nodes.write(leader, {parse_line(pop).operation()}).stages.wait.why), "blocked_clients");
+}
+
 TEST(ScenarioQueues, a_flood_of_removals_does_not_wait_for_a_silent_waiter) {
   Nodes nodes(407, 3);
   const size_t leader = nodes.wait_leader();

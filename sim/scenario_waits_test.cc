@@ -66,6 +66,74 @@ TEST(ScenarioWaits, for_earlier_entries_and_for_a_slow_script) {
   expect_wait(nodes, leader, nodes.begin_write(leader, {api::Put{.key = "k"}}), Wait::kSlowScript);
 }
 
+// Sends writes to the leader, with a pause after each, until one of them tells of the wait.
+void provoke(Nodes& nodes, Wait why, Micros pause, const std::function<Pending<api::WriteReply>(size_t)>& begin) {
+  const size_t leader = nodes.wait_leader();
+  std::vector<Pending<api::WriteReply>> replies;
+  const auto has_waited = [why](const auto& each) { return each->has_value() && (*each)->stages.wait.why == why; };
+  while (replies.size() < 300 && std::ranges::none_of(replies, has_waited)) {
+    replies.push_back(begin(replies.size()));
+    nodes.pass(pause);
+  }
+  ASSERT_TRUE(nodes.until([&] { return std::ranges::any_of(replies, has_waited); })) << to_string(why);
+  expect_wait(nodes, leader, *std::ranges::find_if(replies, has_waited), why);
+}
+
+void provoke_by_puts(Nodes& nodes, Wait why, size_t value_bytes, Micros pause) {
+  const size_t leader = nodes.wait_leader();
+  const std::string value(value_bytes, 'v');
+  provoke(nodes, why, pause, [&](size_t number) {
+    return nodes.begin_write(leader, {api::Put{.key = std::to_string(number), .value = value}});
+  });
+}
+
+void slow_all_logs(Nodes& nodes) {
+  for (size_t i = 0; i < nodes.size(); ++i) nodes.slow_log(i, 50);
+}
+
+TEST(ScenarioWaits, for_a_quorum) {
+  Nodes nodes(506, 3);
+  slow_all_logs(nodes);
+  provoke_by_puts(nodes, Wait::kQuorum, 300'000, Micros(10));
+}
+
+TEST(ScenarioWaits, for_the_engine) {
+  Nodes nodes(507, 3, [](size_t, node::NodeOptions& options) {
+    options.engine = node::EngineKind::kRocksDb;
+    options.rocksdb_cache_bytes = 1_MiB;
+  });
+  provoke_by_puts(nodes, Wait::kEngine, 100'000, Micros(100));
+}
+
+TEST(ScenarioWaits, for_the_memory_of_earlier_copies) {
+  Nodes nodes(508, 3, [](size_t, node::NodeOptions& options) { options.memory_bytes_max = 8_MiB; });
+  const size_t leader = nodes.wait_leader();
+  ASSERT_TRUE(nodes.put(leader, "source", std::string(300_KiB, 'v')).ok());
+  slow_all_logs(nodes);
+  provoke(nodes, Wait::kMemory, Micros(200), [&](size_t) {
+    return nodes.begin_write(leader, {api::Copy{.source = "source", .destination = "copy", .replace = true}});
+  });
+}
+
+TEST(ScenarioWaits, for_eviction) {
+  Nodes nodes(509, 3, [](size_t, node::NodeOptions& options) { options.memory_bytes_max = 4_MiB; });
+  ASSERT_TRUE(nodes.change(0, api::SetEviction{"default", api::EvictionPolicy::kAllKeysLru}).status.ok());
+  slow_all_logs(nodes);
+  provoke_by_puts(nodes, Wait::kEviction, 256_KiB, Millis(5));
+}
+
+TEST(ScenarioWaits, for_room_in_the_log) {
+  Nodes nodes(510, 1, [](size_t, node::NodeOptions& options) {
+    options.wal_prefill = true;
+    options.wal_segment_bytes = 128_KiB;
+    options.wal_spare_segments = 1;
+  });
+  nodes.fs(0).set_free_bytes(0);
+  const std::string key(4'000, 'k');
+  // Other writes are refused at once.
+  provoke(nodes, Wait::kDisk, Micros(100), [&](size_t) { return nodes.begin_write(0, {api::Delete{.key = key}}); });
+}
+
 TEST(ScenarioWaits, for_a_route_and_in_a_lane) {
   Nodes nodes(504, 3, with(2, 3, 2));
   balance(nodes, "off");
