@@ -399,6 +399,63 @@ TEST(Failover, a_group_that_has_lost_a_change_of_shards_completes_a_move) {
 }
 
 // The primary does not sync its log, and loses writes with its power. Its new entries have the same indexes.
+// The standby has all entries of the groups with data, and lacks the newest ones of the controller.
+TEST(Failover, a_controller_that_has_lost_a_keyspace_or_a_split_overtakes_the_groups) {
+  const testing::ExpectProbe reached("a recovery finds groups that are ahead of the controller");
+  for (const Missed missed : {Missed::kKeyspace, Missed::kSplitOfShard}) {
+    Sites sites(1, {.groups = 2});
+    Ledger old_keys(sites, {0}, Millis(1));
+    sites.pass(Millis(60));
+    old_keys.rest();
+    sites.wait_in_step();
+    sites.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, NodeId(2)); });
+    const api::CreateKeyspace create{.name = "new", .split_at = {}};
+    const auto ref_at = [&](size_t node) { return sites.cluster_state(node)->config->keyspace("new")->ref(); };
+    const auto put_new = [&](size_t node, std::string_view key) {
+      const api::Command put = api::Put{.key = key};
+      const auto reply = sites.begin_request(node, {.commands = {&put, 1}, .keyspace = ref_at(node)});
+      sites.until([&] { return reply->has_value(); });
+      EXPECT_EQ((*reply)->status.to_string(), "ok");
+    };
+    ASSERT_EQ(sites.change(0, create).status.to_string(), "ok");
+    for (const char* key : {"a", "b", "c", "d"}) put_new(0, key);
+    sites.pass(Millis(3'000));
+    if (missed == Missed::kSplitOfShard) {
+      const std::string cut = api::slot_start(static_cast<uint16_t>(api::slot_of(key_of(sites, kOne)).value()));
+      ASSERT_TRUE(sites.change(0, api::SplitShard{.shard = keyspace(sites, 0).lookup(cut).id, .at = cut}).status.ok());
+      sites.pass(Millis(3'000));
+    }
+    sites.lose_first_site();
+    sites.network().set_tap(nullptr);
+    ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+    old_keys.expect_all(1);
+    ASSERT_EQ(sites.cluster_state(1)->config->keyspace("new"), nullptr);
+
+    // A keyspace of the same number finds none of the lost keys.
+    sites.pass(Millis(3'000));
+    ASSERT_EQ(sites.change(1, create).status.to_string(), "ok");
+    put_new(1, "e");
+    uint64_t keys = 0;
+    for (const GroupId group : {kOne, kTwo})
+      keys += sites.replica(1, group).state_machine().count_served(ref_at(1)).value();
+    EXPECT_EQ(keys, 1U);
+    old_keys.expect_all(1);
+  }
+}
+
+TEST(Failover, a_controller_that_has_lost_the_end_of_a_keyspace_leaves_the_cluster_closed) {
+  Sites sites(1, {.groups = 2});
+  ASSERT_TRUE(sites.change(0, api::CreateKeyspace{.name = "old", .split_at = {}}).status.ok());
+  sites.pass(Millis(3'000));
+  sites.wait_in_step();
+  sites.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, NodeId(2)); });
+  ASSERT_TRUE(sites.change(0, api::DropKeyspace{.name = "old"}).status.ok());
+  sites.pass(Millis(3'000));
+  sites.lose_first_site();
+  sites.network().set_tap(nullptr);
+  EXPECT_EQ(sites.fail_over({1}, Loss::kAccepted).status().code(), ErrorCode::kDataLoss);
+}
+
 TEST(Failover, P15_unsynced_primary_restarts_behind_its_standby) {
   for (const ReplicationMode mode : {kAsync, kSemi}) {
     SCOPED_TRACE(to_string(mode));

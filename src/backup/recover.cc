@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <deque>
 
+#include "base/probe.h"
+
 namespace flux::backup {
 namespace {
 
@@ -506,6 +508,11 @@ Status Recovery::finish() {
       command.groups.push_back(members_among(fence_.survivors, id, *leaders[id]));
     }
   }
+  std::map<GroupId, ConfigNum> ahead;
+  for (const auto& [id, leader] : leaders) {
+    if (command.timeline.dropped.empty() && node::can_be_overtaken(state_, id, *leader)) ahead[id] = leader->config_num;
+  }
+  for (const auto& [id, num] : ahead) leaders.erase(id);
   if (tears.empty()) tears = node::find_tears(state_, leaders, forked, options_.promotes);
   // The nodes answer a survey one after the other, while commands from before the fence may still take effect.
   if (!std::exchange(was_torn_, !tears.empty()) && was_torn_) return not_yet(tears.front());
@@ -524,7 +531,11 @@ Status Recovery::finish() {
                         "repeat the command without it",
                         survey.name)};
   }
-  FLUX_RETURN_IF_ERROR(call(leader, node::FinishCall{.expected = state_.config().num, .command = std::move(command)}));
+  const ConfigNum expected = state_.config().num;
+  if (!ahead.empty()) FLUX_PROBE("a recovery finds groups that are ahead of the controller");
+  FLUX_RETURN_IF_ERROR(ahead.empty()
+                           ? call(leader, node::FinishCall{expected, std::move(command)})
+                           : call(leader, node::FinishBehindGroupsCall{expected, {std::move(command), ahead}}));
   return not_yet("the controller has not ended the recovery");
 }
 

@@ -99,8 +99,9 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kOperation, 40, 41, kVersion3},          // offer, mixed run
     {Numbering::kValueType, 6, 6, kVersion3},            // etcd store
 
-    {Numbering::kSealedFile, 4, 4, kVersion4},   // a pinned identity
-    {Numbering::kOperation, 42, 42, kVersion4},  // link of a chain
+    {Numbering::kSealedFile, 4, 4, kVersion4},           // a pinned identity
+    {Numbering::kOperation, 42, 42, kVersion4},          // link of a chain
+    {Numbering::kControllerCommand, 55, 55, kVersion4},  // recover behind groups
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

@@ -8,6 +8,8 @@ namespace {
 
 // The number of voters that each living group should get back.
 using Copies = std::map<GroupId, size_t>;
+// See RecoverBehindGroups.
+using Applied = std::map<GroupId, ConfigNum>;
 
 bool is_alive(const Config& config, GroupId id) { return config.group(id) && config.group(id)->alive(); }
 
@@ -188,9 +190,19 @@ void restore_copies(Transition& transition, Copies copies, const std::set<NodeId
   if (!tasks.empty() && transition.check_room_for_plan().ok()) transition.begin(PlanKind::kReplicate, tasks);
 }
 
-}  // namespace
+// The newest configuration that any of the groups has applied.
+Result<ConfigNum> check_applied(const State& state, const Recover& command, const Applied& applied) {
+  ConfigNum newest = state.config().num;
+  for (const auto& [id, num] : applied) {
+    if (!is_alive(state.config(), id) || !command.timeline.dropped.empty() ||
+        num > state.config().num + kHistoryConfigsMax)
+      return refuse(ErrorCode::kInvalidArgument, "the controller cannot overtake group {}", id);
+    newest = std::max(newest, num);
+  }
+  return newest;
+}
 
-Status on(Transition& transition, const Recover& command) {
+Status recover(Transition& transition, const Recover& command, const Applied& applied) {
   State& state = transition.state();
   const api::Timeline& timeline = command.timeline;
   if (timeline.id == api::TimelineId() || timeline.cause != api::Timeline::Cause::kRecovery ||
@@ -201,6 +213,12 @@ Status on(Transition& transition, const Recover& command) {
   if (timeline.id < state.upkeep.recovery) return refuse(ErrorCode::kStaleRequest, "a later recovery has ended");
   FLUX_RETURN_IF_ERROR(check_members(state.config(), command));
   FLUX_RETURN_IF_ERROR(check_hand_overs(state, timeline.dropped));
+  FLUX_TRY(const ConfigNum newest, check_applied(state, command, applied));
+  const ConfigNum kept = state.config().num;
+  // Nothing refuses after this unless groups are dropped.
+  while (state.config().num < newest)
+    state.history.push_change({.num = state.config().num + 1, .nodes = {}, .groups = {}, .keyspaces = {}});
+  for (const auto& [id, num] : applied) transition.changes(id);
   Copies copies;
   for (const auto& [id, group] : state.config().groups)
     copies[id] = std::min<size_t>(group.voters.size(), kReplicasMax);
@@ -219,7 +237,7 @@ Status on(Transition& transition, const Recover& command) {
     FLUX_RETURN_IF_ERROR(transition.join(Join{{{.id = kAnyGroup, .voters = {founder}}}}));
     heirs.push_back({.id = transition.joined});
   }
-  if (state.version >= kVersion3) state.kept_configs[timeline.id] = state.config().num;
+  if (state.version >= kVersion3) state.kept_configs[timeline.id] = kept;
   keep_only_survivors(transition, command);
   drop_groups(transition, timeline.dropped, std::move(heirs));
   cancel_plans(transition, timeline.dropped);
@@ -228,6 +246,14 @@ Status on(Transition& transition, const Recover& command) {
   ++state.upkeep.recoveries;
   transition.begin_timeline(std::move(begun));
   return {};
+}
+
+}  // namespace
+
+Status on(Transition& transition, const Recover& command) { return recover(transition, command, {}); }
+
+Status on(Transition& transition, const RecoverBehindGroups& command) {
+  return recover(transition, command.recover, command.applied);
 }
 
 }  // namespace flux::ctrl

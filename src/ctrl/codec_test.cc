@@ -93,6 +93,7 @@ std::vector<Command> one_of_each() {
       {.body = UndrainNode{NodeId(7)}},
       {.body = SetQuota{{.keyspace = "k", .bytes = 9, .rate = 0}}},
       {.body = api::SettingChange{NodeId(2), "move-rate", "1MiB"}},
+      {.body = RecoverBehindGroups{{}, {{GroupId(1), ConfigNum(9)}}}},
   };
 }
 
@@ -152,6 +153,7 @@ TEST(Codec, golden_commands) {
       "01003407",
       "010035016b0109000100",
       "01003602096d6f76652d726174650104314d6942",
+      "01003700000000000000000100000000000000010109",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

@@ -76,7 +76,8 @@ std::string_view name_of(const Command& command) {
                                                                   "end_import",
                                                                   "undrain_node",
                                                                   "set_quota",
-                                                                  "change_setting"});
+                                                                  "change_setting",
+                                                                  "recover_behind_groups"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

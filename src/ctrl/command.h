@@ -420,6 +420,14 @@ struct SetQuota {
   }
 };
 
+// A Recover of a controller that has lost configurations which these groups have applied. The numbers of its
+// configurations go on above theirs, and the groups then take their shards as the controller knows them.
+struct RecoverBehindGroups {
+  Recover recover;  // drops no group
+  std::map<GroupId, ConfigNum> applied;
+  static void fields(auto& self, auto& io) { io(self.recover, self.applied); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -428,7 +436,7 @@ using CommandBody =
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
                  SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, SetEviction,
-                 NoteImport, EndImport, UndrainNode, SetQuota, api::SettingChange>;
+                 NoteImport, EndImport, UndrainNode, SetQuota, api::SettingChange, RecoverBehindGroups>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -177,6 +177,7 @@ Status on(Transition& transition, const EndRestore& command);
 Status on(Transition& transition, const NoteImport& command);
 Status on(Transition& transition, const EndImport& command);
 Status on(Transition& transition, const Recover& command);
+Status on(Transition& transition, const RecoverBehindGroups& command);
 Status on(Transition& transition, const SetScrub& command);
 Status on(Transition& transition, const RequestScrub& command);
 Status on(Transition& transition, const ReportScrub& command);

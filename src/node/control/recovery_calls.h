@@ -118,7 +118,15 @@ struct FinishCall {
   static void fields(auto& self, auto& io) { io(self.expected, self.command); }
 };
 
+// The same from cluster version 4 on, if groups are ahead of the controller.
+struct FinishBehindGroupsCall {
+  ConfigNum expected;
+  ctrl::RecoverBehindGroups command;
+  static void fields(auto& self, auto& io) { io(self.expected, self.command); }
+};
+
 // The order is the format.
-using RecoveryCall = std::variant<SurveyCall, FenceCall, ForceCall, RaiseVersionCall, FinishCall>;
+using RecoveryCall =
+    std::variant<SurveyCall, FenceCall, ForceCall, RaiseVersionCall, FinishCall, FinishBehindGroupsCall>;
 
 }  // namespace flux::node

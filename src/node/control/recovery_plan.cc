@@ -83,6 +83,20 @@ bool can_catch_up(const ctrl::State& state, GroupId id, ConfigNum applied) {
   return true;
 }
 
+// Joins the ranges that touch each other.
+std::vector<api::KeyRange> joined(std::vector<api::KeyRange> ranges) {
+  std::ranges::sort(ranges, {}, &api::KeyRange::start);
+  std::vector<api::KeyRange> all;
+  for (api::KeyRange& range : ranges) {
+    if (!all.empty() && all.back().end == range.start) {
+      all.back().end = std::move(range.end);
+    } else {
+      all.push_back(std::move(range));
+    }
+  }
+  return all;
+}
+
 // Each of these returns why the group or the move is torn; empty if it is not.
 std::string tear_of_group(const ctrl::State& state, GroupId id, const ReplicaSurvey& leader) {
   const ctrl::GroupProgress& progress = state.progress_of(id);
@@ -253,6 +267,32 @@ Result<Fence> next_fence(std::span<const NodeSurvey> surveys, uint64_t random) {
   const uint64_t fresh = (number_of(newest.fence.id) + 1) << kRandomBits | random >> (64 - kRandomBits);
   next.id = is_open && newest.fence.survivors == next.survivors ? newest.fence.id : api::TimelineId(fresh);
   return next;
+}
+
+bool can_be_overtaken(const ctrl::State& state, GroupId id, const ReplicaSurvey& leader) {
+  if (state.version < kVersion4 || leader.config_num <= state.progress_of(id).changed) return false;
+  const auto hands_over = [id](const ctrl::Step& step) {
+    return step.phase == ctrl::StepPhase::kSettling && step.touches(id);
+  };
+  for (const auto& [plan_id, plan] : state.plans) {
+    if (plan.active() && std::ranges::any_of(plan.steps, hands_over)) return false;
+  }
+  std::vector<api::KeyRange> expected, known, served;
+  for (const auto& [keyspace_id, keyspace] : state.config().keyspaces) {
+    known.push_back(api::keyspace_range(keyspace.ref()));
+    for (size_t at = 0; at < keyspace.shards.size(); ++at) {
+      if (keyspace.shards[at].group == id) expected.push_back(keyspace.encoded_range(at));
+    }
+  }
+  for (const auto& [shard, info] : leader.shards) {
+    if (info.state == ShardState::kStaged || info.state == ShardState::kErasing) continue;
+    if (info.state != ShardState::kServing) return false;
+    const auto overlaps = [&](const api::KeyRange& range) {
+      return (info.end.empty() || range.start < info.end) && (range.end.empty() || info.start < range.end);
+    };
+    if (std::ranges::any_of(known, overlaps)) served.push_back({info.start, info.end});
+  }
+  return joined(std::move(served)) == joined(std::move(expected));
 }
 
 std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,

@@ -33,9 +33,15 @@ Result<Fence> next_fence(std::span<const NodeSurvey> surveys, uint64_t random);
 // Whether a survivor has a fence whose recovery has not ended.
 bool has_open_fence(std::span<const NodeSurvey> surveys);
 
+// Whether the group has applied configurations that the controller has lost, and yet serves just the keys that the
+// controller expects of it, beside keyspaces that the controller does not know. Such a group is not torn if the
+// recovery is a ctrl::RecoverBehindGroups.
+bool can_be_overtaken(const ctrl::State& state, GroupId id, const ReplicaSurvey& leader);
+
 // Describes each way in which the groups' shards contradict each other or the controller. `leaders` has every living
-// group that is not dropped. `forked` are the groups that may have lost committed entries. In a failover, a source
-// may be behind the destination of its shard, which then keeps a complete copy, and starts any other over.
+// group that is neither dropped nor overtaken. `forked` are the groups that may have lost committed entries. In a
+// failover, a source may be behind the destination of its shard, which then keeps a complete copy, and starts any other
+// over.
 std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,
                                     const std::set<GroupId>& forked, bool is_failover);
 

@@ -247,6 +247,13 @@ class RecoveryService final : public UpkeepService {
     submit({.expected = call.expected, .body = std::move(command)}, std::move(done));
   }
 
+  void on(const FinishBehindGroupsCall& call, api::CallDone done) {
+    if (const Status open = open_fence(call.command.recover.timeline.id).status(); !open.ok()) return done(open);
+    ctrl::RecoverBehindGroups command = call.command;
+    command.recover.timeline.began = parts_.home().wall_now();
+    submit({.expected = call.expected, .body = std::move(command)}, std::move(done));
+  }
+
   void submit(const ctrl::Command& command, api::CallDone done) {
     auto answer = [expected = command.expected, done = std::move(done)](const ctrl::Outcome& outcome) mutable {
       if (outcome.status.ok()) return done(std::string());
