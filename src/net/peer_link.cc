@@ -106,8 +106,8 @@ void PeerLink::on_echo() {
   asked_at_.pop_front();
 }
 
-void PeerLink::send(uint8_t type, std::string_view body) {
-  if (up_ && !congested()) add(type, 0, body);
+void PeerLink::send(uint8_t type, std::string_view body, Limit limit) {
+  if (up_ && (limit == Limit::kOfCaller || !congested())) add(type, 0, body);
 }
 
 void PeerLink::add(uint8_t type, uint64_t request_id, std::string_view body) {
@@ -118,8 +118,8 @@ void PeerLink::add(uint8_t type, uint64_t request_id, std::string_view body) {
   if (writer_.bytes() > bytes_max / 2) flush();
 }
 
-void PeerLink::call(uint8_t type, std::string_view body, CallDone done) {
-  if (!up_ || congested()) {
+void PeerLink::call(uint8_t type, std::string_view body, CallDone done, Limit limit) {
+  if (!up_ || (limit == Limit::kOfLink && congested())) {
     return done(Status(ErrorCode::kUnavailable, up_ ? "the link to the peer is full" : "the peer cannot be reached"));
   }
   const uint64_t id = next_request_++;
@@ -130,6 +130,7 @@ void PeerLink::call(uint8_t type, std::string_view body, CallDone done) {
 void PeerLink::flush() {
   if (!writer_.open()) return;
   writer_.finish();
+  flushed_bytes_ += frame_.size();
   if (stream_ != nullptr) {
     std::string& outbox = stream_->outbox();
     added_bytes_ += frame_.size();
@@ -195,6 +196,7 @@ Status PeerLink::on_greeting(const FrameMessage& message) {
   }
   on_echo();
   peer_versions_ = theirs.versions;
+  peer_node_ = theirs.node;
   up_ = true;
   pause_ = options_.pause_min;
   events_.up();

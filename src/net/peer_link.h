@@ -88,15 +88,20 @@ class PeerLink final : public env::StreamHandler {
   bool has_open_calls() const { return !calls_.empty(); }
   // From the greeting of the peer. REQUIRES: up().
   VersionRange peer_versions() const { return peer_versions_; }
+  NodeId peer_node() const { return peer_node_; }
   // The shortest of the last few round trips, since any one may include a wait of either loop. 0: none was measured.
   Micros round_trip() const { return round_trips_.empty() ? Micros(0) : std::ranges::min(round_trips_); }
   // True if more output would only wait.
   bool congested() const;
   // Output that the peer has not taken yet, with that of this turn.
   size_t unsent_bytes() const { return frame_.size() + (stream_ != nullptr ? stream_->unsent_bytes() : 0); }
+  // All output so far, sent or not.
+  uint64_t total_bytes() const { return flushed_bytes_ + frame_.size(); }
 
-  void send(uint8_t type, std::string_view body);
-  void call(uint8_t type, std::string_view body, CallDone done);
+  // kOfCaller: the caller bounds such output itself, so it also passes while the link is congested.
+  enum class Limit : uint8_t { kOfLink, kOfCaller };
+  void send(uint8_t type, std::string_view body, Limit limit = Limit::kOfLink);
+  void call(uint8_t type, std::string_view body, CallDone done, Limit limit = Limit::kOfLink);
   // Completes the open frame and passes it to the stream. Call this at the end of every turn that used send() or
   // call().
   void flush();
@@ -134,7 +139,9 @@ class PeerLink final : public env::StreamHandler {
   // The open frame. It moves to the stream only when complete, because a stream may send its outbox at any moment.
   std::string frame_;
   FrameWriter writer_{frame_};
+  uint64_t flushed_bytes_ = 0;
   VersionRange peer_versions_;
+  NodeId peer_node_;
   bool up_ = false;  // the peer has accepted our greeting
   bool refused_ = false;
   bool is_rejected_ = false;  // the present connection ends because we do not accept the peer

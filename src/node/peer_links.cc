@@ -70,13 +70,15 @@ void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::
   transmit(peer, use(peer, *links, channel.value_or(channel_of(type))), type, body, std::move(done));
 }
 
-// These messages may fill half of a link, so that requests still find room.
+// These messages may fill half of a link, so that requests still find room. Nobody repeats them, so requests never
+// take their room.
 void PeerLinks::multicast(std::span<const NodeId> nodes, std::string_view message) {
   for (const NodeId peer : nodes) {
     Links* const links = links_to(peer);
     if (links == nullptr) continue;
     Link& link = use(peer, *links, net::Channel::kEntries);
-    if (link.link->unsent_bytes() + link.early_bytes > waiting_budget(kLinkBytesMax / 2)) {
+    if (link.published == nullptr) link.published = std::make_unique<UnsentShare>();
+    if (link.published->bytes(*link.link) + link.early_bytes > waiting_budget(kLinkBytesMax / 2)) {
       FLUX_PROBE("a node does not take published messages fast enough");
       continue;
     }
@@ -90,11 +92,18 @@ void PeerLinks::transmit(NodeId peer, Link& link, PeerMessage type, std::string_
     return link.early.push_back({.type = type, .body = std::string(body), .done = std::move(done)});
   }
   has_unflushed_ = true;
+  using enum net::PeerLink::Limit;
+  if (type == PeerMessage::kBroadcast) {
+    link.link->send(static_cast<uint8_t>(type), body, kOfCaller);
+    return link.published->add(*link.link, body.size());
+  }
   if (!done) return link.link->send(static_cast<uint8_t>(type), body);
   const ClusterVersion theirs = link.link->up() ? link.link->peer_versions().max : kNewestVersion;
   if (theirs < kNewestVersion && theirs < version_of(Numbering::kPeerMessage, type))
     return done(Status(ErrorCode::kUnsupported, fmt::format("node {} runs an older release", peer)));
-  link.link->call(static_cast<uint8_t>(type), body, std::move(done));
+  // A door asks once at a time whether its messages have arrived.
+  const bool follows_messages = type == PeerMessage::kDoor && link.published != nullptr;
+  link.link->call(static_cast<uint8_t>(type), body, std::move(done), follows_messages ? kOfCaller : kOfLink);
 }
 
 std::map<NodeId, Micros> PeerLinks::round_trips() const {

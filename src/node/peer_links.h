@@ -21,6 +21,7 @@
 #include "node/peer_messages.h"
 #include "node/storage/identity.h"
 #include "node/storage/version_pin.h"
+#include "node/unsent_share.h"
 #include "raft/message.h"
 
 namespace flux::node {
@@ -48,7 +49,7 @@ class PeerLinks {
   // release does not know the type. Without `channel`, the type decides.
   void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done,
             std::optional<net::Channel> channel = {});
-  // Sends a message to those of the nodes that can be reached and do not have too much to take already.
+  // Sends a message to those of the nodes that can be reached and do not have too many to take already.
   void multicast(std::span<const NodeId> nodes, std::string_view message);
   // Whether there are links to all nodes, needed or not.
   bool is_mesh() const { return is_mesh_; }
@@ -73,6 +74,7 @@ class PeerLinks {
     std::optional<MonoTime> opening_since;  // set during the first attempt of a link that opens on demand
     std::vector<Early> early;
     size_t early_bytes = 0;
+    std::unique_ptr<UnsentShare> published;  // null until the link has carried a published message
   };
   struct Links {
     env::Address address;

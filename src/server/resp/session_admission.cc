@@ -58,10 +58,11 @@ bool check_proxy(Session& session) {
   return false;
 }
 
-// Only a string may be larger than an element. The store names the exact limit of each argument.
+// Only a string or a message may be larger than an element. The store names the exact limit of each argument.
 bool check_sizes(Session& session, Arguments arguments) {
   const Command& command = session.command();
   if (command.group == "string" || command.runs_script() || command.name == "restore") return true;
+  if (command.publishes() && session.has_version(kVersion3)) return true;
   const size_t largest = std::ranges::max(arguments, {}, &std::string_view::size).size();
   if (largest <= api::kValueBytesMax + 64_KiB) return true;
   session.reply_error(fmt::format("ERR value of {} bytes is over the limit of {}", largest, api::kValueBytesMax));

@@ -58,6 +58,7 @@ Deliveries::Sent Deliveries::publish(Message message, Version commit, bool count
     }
     if (distant != 0 && !is_planted("reply_precedes_message"))
       known ? void(std::ranges::for_each(*known, expect_at)) : void(std::ranges::for_each(doors_.nodes(), expect_at));
+    if (sent.is_under_way) sent_bytes_ += message.channel.size() + message.payload.size(), count_arrivals();
   }
   if (own == 0) {
     sent.receivers += pubsub.publish(context_.loop_number, std::move(message));
@@ -67,6 +68,20 @@ Deliveries::Sent Deliveries::publish(Message message, Version commit, bool count
   expect_at(kNobody);
   sent.receivers += own;
   return sent;
+}
+
+void Deliveries::count_arrivals() {
+  if (sent_bytes_ == arrived_bytes_ || std::exchange(is_counting_, true)) return;
+  arrivals_.await([this, bytes = sent_bytes_] {
+    arrived_bytes_ = bytes;
+    while (!awaiting_room_.empty() && is_below_limit()) {
+      env::Task publishes = std::move(awaiting_room_.front());
+      awaiting_room_.pop_front();
+      publishes();
+    }
+    is_counting_ = false;
+    count_arrivals();
+  });
 }
 
 void Deliveries::end_program(uint64_t program) {

@@ -4,6 +4,9 @@
 // Belongs to that loop.
 #pragma once
 
+#include <deque>
+
+#include "base/portion.h"
 #include "server/resp/nodes/one_server.h"
 
 namespace flux::server::resp {
@@ -21,6 +24,10 @@ class Deliveries {
   };
   // With `commit`, the message takes its place in the CommitOrder. `counts_all`: also the subscribers of other nodes.
   Sent publish(Message message, Version commit, bool counts_all);
+  // A client's next message must wait while many bytes are on their way to other nodes, or a link would drop it.
+  bool has_room() const { return awaiting_room_.empty() && is_below_limit(); }
+  // `publishes` runs in a later turn, in the order of these calls.
+  void await_room(env::Task publishes) { awaiting_room_.push_back(std::move(publishes)); }
   // These call `done` when the messages so far cannot be passed any more: those without a commit, and those with one. A
   // node that is late is not waited for.
   void await_arrival(env::Task done) { arrivals_.await(std::move(done)); }
@@ -31,12 +38,18 @@ class Deliveries {
 
  private:
   Confirmations::Ask asking(DoorRequest kind);
+  bool is_below_limit() const { return sent_bytes_ - arrived_bytes_ < waiting_budget(16_MiB); }
+  void count_arrivals();
 
   SessionContext& context_;
   OneServer& server_;
   OtherDoors doors_;  // a call follows the messages of this loop
   Confirmations arrivals_;
   Confirmations deliveries_;
+  uint64_t sent_bytes_ = 0;  // of all messages to other nodes
+  uint64_t arrived_bytes_ = 0;
+  bool is_counting_ = false;  // count_arrivals() waits
+  std::deque<env::Task> awaiting_room_;
 };
 
 }  // namespace flux::server::resp

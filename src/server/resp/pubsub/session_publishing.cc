@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/probe.h"
 #include "base/text.h"
 #include "server/resp/nodes/deliveries.h"
 #include "server/resp/session.h"
@@ -46,13 +47,7 @@ void let_later_slots_go_on(Session& session, uint64_t slot) {
   if (replies.is_turn_due()) replies.take_turns_soon(SessionPtr(&session));
 }
 
-}  // namespace
-
-void write_count(Reply& reply, const Result<int64_t>& count) {
-  count.ok() ? reply.integer(*count) : reply.error(count.status());
-}
-
-void publish_message(PendingReply pending, Message message) {
+void publish_now(PendingReply pending, Message message) {
   Session& session = *pending;
   const uint64_t slot = pending.slot();
   Counted answer = [pending = std::move(pending)](const Result<int64_t>& count) mutable {
@@ -66,6 +61,21 @@ void publish_message(PendingReply pending, Message message) {
   // A subscriber at a gateway gets its next own message after this reply.
   if (relay_of(session) == nullptr || !session.is_subscriber()) let_later_slots_go_on(session, slot);
   send_message(session, std::move(message), Version(), std::move(answer));
+}
+
+}  // namespace
+
+void write_count(Reply& reply, const Result<int64_t>& count) {
+  count.ok() ? reply.integer(*count) : reply.error(count.status());
+}
+
+void publish_message(PendingReply pending, Message message) {
+  Deliveries* const deliveries = pending->context().deliveries;
+  if (deliveries == nullptr || deliveries->has_room()) return publish_now(std::move(pending), std::move(message));
+  FLUX_PROBE("a message waits until earlier ones have reached the other nodes");
+  deliveries->await_room([pending = std::move(pending), message = std::move(message)]() mutable {
+    publish_now(std::move(pending), std::move(message));
+  });
 }
 
 void publish_unannounced(Session& session, Message message) {
