@@ -505,13 +505,17 @@ void Client::ask_map(const std::string& node) {
                             refusal_ = Status(ErrorCode::kUnauthenticated, "the cluster wants a user and a password");
                             return;
                           }
+                          const bool is_first = config_->num == ConfigNum();
                           const Status status = take_map(words->body);
                           looked_at_ = status.ok() ? config_->num : words->config;
                           if (!status.ok()) {
                             log::warn("cannot read the map of the cluster: {}", status.to_string());
                           } else {
                             refusal_ = {};  // a node lets the client in
-                            ask_topology(node);
+                            // The first node to answer may be one that has long been cut off.
+                            for (const auto& [address, link] : nodes_) {
+                              if (is_first || address == node) ask_topology(address);
+                            }
                           }
                         });
 }
@@ -531,6 +535,11 @@ Status Client::take_map(std::string_view bytes) {
   if (!std::exchange(is_map_outdated_, false) && config.num <= config_->num) return {};
   config_ = std::make_shared<const ctrl::Config>(std::move(config));
   routes_ = RoutingMap(*config_);
+  if (const auto relays = nodes_.find(relay_node_); relays != nodes_.end() && is_removed(*relays->second)) {
+    FLUX_PROBE("a gateway leaves a node that was removed");
+    relay_node_.clear();
+    leave_relay_node();
+  }
   // Posted, because this may run inside a call of a link that forget_strangers() closes.
   loop_.post([this, alive = alive_] {
     if (*alive) forget_strangers();

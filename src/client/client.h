@@ -191,6 +191,7 @@ class Client final : public api::KvService {
   void send_relayed();
   Relayed take_relayed();
   void fail_relayed(RelayDone done, Status why);
+  bool is_removed(const net::PeerLink& link) const;
   const std::string* choose_relay_node();  // null: none is connected
   // Fails the requests that are with that node, so that its subscribers end.
   void leave_relay_node();

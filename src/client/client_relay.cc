@@ -46,9 +46,16 @@ Client::Relayed Client::take_relayed() {
   return first;
 }
 
+// A node that was removed while it was away does not know that. It takes messages, and no other node listens to it.
+bool Client::is_removed(const net::PeerLink& link) const {
+  const ctrl::Node* const node = config_->node(link.peer_node());
+  return node != nullptr && node->state == ctrl::NodeState::kRemoved;
+}
+
 const std::string* Client::choose_relay_node() {
   const auto serves = [&](const auto& node) {
-    return is_ready(node.first, *node.second) && node.second->peer_versions().max >= kVersion2;
+    return is_ready(node.first, *node.second) && node.second->peer_versions().max >= kVersion2 &&
+           !is_removed(*node.second);
   };
   if (const auto last = nodes_.find(relay_node_); last != nodes_.end() && serves(*last)) return &relay_node_;
   const auto first = std::ranges::find_if(nodes_, serves);
@@ -58,7 +65,8 @@ const std::string* Client::choose_relay_node() {
 // A subscriber that stayed would listen at the next node, which lacks its channels or has the same messages.
 void Client::leave_relay_node() {
   for (auto& [place, relayed] : std::exchange(relayed_, {}))
-    fail_relayed(std::move(relayed.done), {ErrorCode::kOutcomeUnknown, "the node belongs to an earlier timeline"});
+    fail_relayed(std::move(relayed.done),
+                 {ErrorCode::kOutcomeUnknown, "the node belongs to an earlier timeline, or was removed"});
 }
 
 void Client::send_relayed() {

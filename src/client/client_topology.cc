@@ -28,10 +28,11 @@ void Client::ask_topology(const std::string& node) {
   const auto link = nodes_.find(node);
   if (link == nodes_.end() || !is_ready(node, *link->second) || link->second->peer_versions().max < kVersion2) return;
   link->second->call(static_cast<uint8_t>(net::WireMessage::kTopology), {},
-                     [this, alive = alive_](const Result<std::string_view>& answer) {
+                     [this, alive = alive_, node](const Result<std::string_view>& answer) {
                        if (!*alive || !answer.ok()) return;
                        const Result<net::WireAnswer> words = net::decode_wire_answer(*answer);
                        if (!words.ok() || words->config < config_->num) return;
+                       if (words->config > looked_at_ && !outdated_.contains(node)) ask_map(node);
                        Result<api::Topology> topology = read_fields<api::Topology>(words->body, "the topology");
                        if (!topology.ok()) return;
                        topology_ = std::move(topology).value();
