@@ -137,6 +137,22 @@ TEST(Standbys, P04_new_standby_stalls_no_commit) {
   ledger.expect_all(added);
 }
 
+TEST(Standbys, commits_do_not_begin_to_wait_for_a_standby_with_a_full_disk) {
+  Sites sites(1, {.adjust = [](size_t, node::NodeOptions& options) {
+                options.wal_prefill = true;
+                options.wal_segment_bytes = 128 * 1024;
+              }});
+  sites.fs(1).set_free_bytes(16 * 1024);
+  sites.pass(Millis(2'000));
+  ASSERT_EQ(sites.change(0, api::SetMode{.mode = kSemi}).status.to_string(), "ok");
+  sites.pass(Millis(2'000));
+  for (int i = 0; i < 200; ++i) ASSERT_EQ(sites.put(0, "k", std::string(2'000, 'v')).to_string(), "ok");
+  const auto is_bound = [&] { return sites.replica(0).core().membership().is_bound(); };
+  EXPECT_FALSE(is_bound());
+  sites.fs(1).set_free_bytes(1 << 30);
+  EXPECT_TRUE(sites.until(is_bound, Millis(30'000)));
+}
+
 TEST(Standbys, full_goes_on_without_a_dead_standby_only_by_force) {
   Sites sites(1, {.standbys = 2, .groups = 2, .mode = kFull});
   const NodeId dead = sites.id(2);

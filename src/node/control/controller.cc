@@ -251,7 +251,8 @@ std::optional<ctrl::CommandBody> Controller::next_command() {
   if (silent.nodes != cluster_state_->silent || silent.lost != cluster_state_->lost) return silent;
   const raft::Core& core = replica_.core();
   if (core.membership_index() <= core.commit_index()) {
-    if (auto report = next_standby_work(core, kControlGroup, *cluster_state_, loop_.now()).report) return *report;
+    if (auto report = next_standby_work(core, kControlGroup, *cluster_state_, replica_.admission(), loop_.now()).report)
+      return *report;
   }
   for (const ctrl::Action& action : cluster_state_->actions) {
     if (const auto* over = std::get_if<ctrl::ProposeHandOver>(&action)) {
@@ -385,7 +386,7 @@ void Controller::change_members() {
   if (auto forced = forced_change(core, kControlGroup, state().topology, loop_.now()))
     return change_config(*std::move(forced));
   if (core.membership().joint() || core.membership_index() > core.commit_index()) return;
-  StandbyWork work = next_standby_work(core, kControlGroup, *cluster_state_, loop_.now());
+  StandbyWork work = next_standby_work(core, kControlGroup, *cluster_state_, replica_.admission(), loop_.now());
   if (work.change) return change_config(*std::move(work.change));
   if (work.is_switching) return;
   // After a failover, the standby with the longest log is the voter, and the mode waits for the promoted node.

@@ -68,7 +68,8 @@ void MemberChanger::follow_force() {
 }
 
 bool MemberChanger::follow_topology() {
-  StandbyWork work = next_standby_work(replica_.core(), replica_.id(), *host_.cluster_state(), host_.loop().now());
+  StandbyWork work = next_standby_work(replica_.core(), replica_.id(), *host_.cluster_state(), replica_.admission(),
+                                       host_.loop().now());
   if (work.report) actions_.report(*std::move(work.report));
   if (!work.change) return work.is_switching;
   if (actions_.has_caught_up()) propose_change(*std::move(work.change));

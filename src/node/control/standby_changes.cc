@@ -29,14 +29,26 @@ bool awaits_standby(const raft::Membership& membership, const raft::CommitRule& 
   });
 }
 
+// A standby that no commit waits for takes all data, also into its reserve. It may then be unable to free its log, and
+// the deletions that would help it could not commit without it.
+std::set<NodeId> with_space(std::set<NodeId> standbys, const raft::CommitRule& present, const Admission& admission,
+                            MonoTime now) {
+  const auto must_wait = [&](NodeId node) {
+    return !(present.binds() && present.standbys.contains(node)) && admission.is_peer_short(node, now);
+  };
+  if (std::erase_if(standbys, must_wait) > 0) FLUX_PROBE("commits do not begin to wait for a standby with a full disk");
+  return standbys;
+}
+
 // A standby counts from when it has caught up. Silence does not end that, or the mode would degrade by itself.
 std::optional<raft::CommitRule> next_rule(const raft::Core& leader, GroupId group, const ClusterState& cluster_state,
-                                          MonoTime now) {
+                                          const Admission& admission, MonoTime now) {
   const api::Topology& topology = *cluster_state.topology;
   const raft::CommitRule& present = leader.membership().rule;
   const std::set<NodeId> standbys = topology.standbys_of(group);
   Result<raft::CommitRule> answering =
-      rule_for_answering(leader, topology.mode, topology.fence_after_ms, standbys, now);
+      rule_for_answering(leader, topology.mode, topology.fence_after_ms,
+                         topology.binds() ? with_space(standbys, present, admission, now) : standbys, now);
   if (!answering.ok()) return std::nullopt;
   raft::CommitRule next = std::move(answering).value();
   next.revision = topology.mode_revision;
@@ -175,7 +187,7 @@ std::optional<raft::ConfigChange> exchange_with_standby(const raft::Core& leader
 }
 
 StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const ClusterState& cluster_state,
-                              MonoTime now) {
+                              const Admission& admission, MonoTime now) {
   const api::Topology& topology = *cluster_state.topology;
   const raft::Membership& membership = leader.membership();
   StandbyWork work;
@@ -192,7 +204,7 @@ StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const Clu
   };
   work.is_switching = cluster_state.open_step(switches).step != nullptr;
   if ((work.is_switching && !lacks_standby) || topology.mode_revision < membership.rule.revision) return work;
-  if (std::optional<raft::CommitRule> rule = next_rule(leader, group, cluster_state, now)) {
+  if (std::optional<raft::CommitRule> rule = next_rule(leader, group, cluster_state, admission, now)) {
     work.change = {.steps = {}, .context = {}, .rule = std::move(rule)};
   } else if (std::vector<raft::ConfigStep> steps = learner_steps(membership, group, cluster_state); !steps.empty()) {
     work.change = {.steps = std::move(steps), .context = {}};

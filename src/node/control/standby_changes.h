@@ -6,6 +6,7 @@
 
 #include "ctrl/command.h"
 #include "node/control/cluster_state.h"
+#include "node/replica/admission.h"
 #include "raft/core.h"
 
 namespace flux::node {
@@ -31,7 +32,8 @@ struct StandbyWork {
   bool is_switching = false;                   // the members must not be changed in any other way
 };
 // REQUIRES: the newest membership is committed.
-StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const ClusterState& cluster_state, MonoTime now);
+StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const ClusterState& cluster_state,
+                              const Admission& admission, MonoTime now);
 
 // Whether all standbys that count and have caught up have the log up to `index`.
 bool streaming_standbys_have(const raft::Core& leader, Index index, MonoTime now);

@@ -78,6 +78,7 @@ class Replica {
   // --- State ---------------------------------------------------------------------------------------------------------
   GroupId id() const { return context_.id(); }
   const raft::Core& core() const { return context_.core(); }
+  const Admission& admission() const { return host_.admission(); }
   kv::StateMachine& state_machine() { return context_.state_machine(); }
   const kv::StateMachine& state_machine() const { return context_.state_machine(); }
   engine::Engine& engine() const { return context_.engine(); }
