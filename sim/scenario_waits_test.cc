@@ -115,6 +115,35 @@ TEST(ScenarioWaits, for_the_memory_of_earlier_copies) {
   });
 }
 
+// The data has two thirds of the limit, and all of it is overwritten while a slow disk takes a snapshot.
+TEST(ScenarioWaits, for_a_snapshot_that_keeps_old_values_and_no_write_fails) {
+  constexpr uint64_t kLimit = 3_MiB;
+  Nodes nodes(511, 3, [](size_t, node::NodeOptions& options) { options.memory_bytes_max = kLimit; });
+  const size_t leader = nodes.wait_leader();
+  const std::string value(10_KiB, 'v');
+  for (int i = 0; i < 200; ++i) ASSERT_TRUE(nodes.put(leader, std::to_string(i), value).ok());
+  nodes.settle();
+  uint64_t peak = 0;
+  nodes.watch([&] {
+    for (size_t i = 0; i < nodes.size(); ++i) {
+      node::ReplicaHost& host = static_cast<node::NodeImpl&>(nodes.node(i)).workers().at(0);
+      node::Admission& admission = host.admission();
+      admission.set_memory_used(nodes.replica(i).engine().memory_used() + admission.kept_for_saves()->bytes());
+      peak = std::max(peak, admission.memory_used());
+    }
+  });
+  for (size_t i = 0; i < nodes.size(); ++i) {
+    nodes.slow_background(i, i == leader ? 300 : 1'000);
+    nodes.in_turn(i, [&] { nodes.node(i).save_snapshots(0, [](const Status&) {}); });
+  }
+  nodes.until([&] { return nodes.replica(leader).record().snapshots_taken > 0; });
+  for (int i = 0; i < 200; ++i) ASSERT_EQ(nodes.put(leader, std::to_string(i), value).to_string(), "ok");
+  nodes.settle();
+  nodes.watch(nullptr);
+  EXPECT_GT(peak, kLimit);
+  EXPECT_LT(peak, kLimit + kLimit / 16);
+}
+
 TEST(ScenarioWaits, for_eviction) {
   Nodes nodes(509, 3, [](size_t, node::NodeOptions& options) { options.memory_bytes_max = 4_MiB; });
   ASSERT_TRUE(nodes.change(0, api::SetEviction{"default", api::EvictionPolicy::kAllKeysLru}).status.ok());

@@ -1,12 +1,12 @@
 flux_library(engine
   SOURCES batch.cc engine.cc snapshot_format.cc snapshot_file.cc
-          memory/leaf.cc memory/table.cc memory/table_iterator.cc memory/memory_engine.cc
+          memory/leaf.cc memory/table.cc memory/table_iterator.cc memory/memory_engine.cc memory/save_point.cc
           rocksdb/compactor.cc rocksdb/downgrade.cc rocksdb/erased_ranges.cc rocksdb/fetcher.cc rocksdb/layer.cc
           rocksdb/layer_budget.cc rocksdb/old_rocks.cc rocksdb/rocks_engine.cc rocksdb/rocks_group.cc rocksdb/rocks_iterator.cc
           rocksdb/rocks_options.cc rocksdb/rocks_readers.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
           rocksdb/unsaved_layers.cc
   DEPS env
-  USES absl::flat_hash_map FluxKV::rocksdb)
+  USES absl::btree absl::flat_hash_map FluxKV::rocksdb)
 if(FLUX_SANITIZE STREQUAL "thread")
   # An object file, so that the linker puts it into every program that uses the engine.
   add_library(flux_engine_tsan OBJECT rocksdb/tsan_suppressions.cc)

@@ -23,6 +23,7 @@
 #include "base/types.h"
 #include "engine/batch.h"
 #include "engine/family.h"
+#include "engine/memory/memory_meter.h"
 
 namespace flux::engine {
 
@@ -83,11 +84,19 @@ class Iterator {
   virtual Status status() const = 0;
 };
 
+// All families at one moment, as far as the writer of a snapshot file needs them.
+class SnapshotSource {
+ public:
+  virtual ~SnapshotSource() = default;
+  // Call it once for each family. The iterator must not outlive the source.
+  virtual std::unique_ptr<Iterator> all_of(Family family) const = 0;
+};
+
 // A view of all families at one moment. While it exists, changes use more memory: the memory engine copies each changed
 // leaf, and RocksDB keeps old versions.
-class Snapshot {
+class Snapshot : public SnapshotSource {
  public:
-  virtual ~Snapshot() = default;
+  std::unique_ptr<Iterator> all_of(Family family) const final { return iterate(family, "", ""); }
   // Iterates over the keys in [low, high); an empty `high` means no upper bound. The iterator must not outlive the
   // snapshot.
   virtual std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const = 0;
@@ -126,6 +135,11 @@ class Engine {
   Result<std::optional<std::string>> last_key(Family family, std::string_view low, std::string_view high);
   // Costs the same for a store of any size.
   virtual std::unique_ptr<Snapshot> snapshot() = 0;
+  // The same for one pass, which costs the memory engine far less memory. `kept` counts the old values of changed keys
+  // that the pass has yet to reach.
+  virtual std::unique_ptr<SnapshotSource> snapshot_to_save(const std::shared_ptr<MemoryMeter>& /*kept*/) {
+    return snapshot();
+  }
 
   // --- Writing -------------------------------------------------------------------------------------------------------
   // Applies the whole batch or nothing of it. After kCorruption or kIo, the engine takes only clear() and load().

@@ -1,7 +1,9 @@
 // Goal: both engines behave like a std::map, on any history, and agree with each other.
 #include <map>
 #include <set>
+#include <thread>
 
+#include "base/portion.h"
 #include "base/rng.h"
 #include "base/testing/seeds.h"
 #include "engine/testing/engine_fixture.h"
@@ -188,6 +190,81 @@ TEST_P(EngineModelTest, does_what_a_map_does) {
     ASSERT_TRUE(engine->clear().ok());
     EXPECT_LT(engine->memory_used(), 10'000u) << "something leaks";
   }
+}
+
+// Reads a source to its end, and calls `between` before each record.
+Model read_all(const SnapshotSource& source, const std::function<void()>& between) {
+  Model found;
+  for (const Family family : kFamilies) {
+    for (const auto it = source.all_of(family); between(), it->valid(); it->next()) {
+      EXPECT_TRUE(found.empty() || found.rbegin()->first < std::pair(family, std::string(it->key())));
+      found[{family, std::string(it->key())}] = it->value();
+    }
+  }
+  return found;
+}
+
+TEST(SavePoint, has_the_state_of_its_moment_whatever_happens_during_the_pass) {
+  const auto kept = std::make_shared<MemoryMeter>();
+  for (uint64_t seed = 1; seed <= 6 * seeds(); ++seed) {
+    History history(seed);
+    Rng& rng = history.rng();
+    Model model;
+    std::unique_ptr<Engine> engine = make_memory_engine({.hash_seed = seed});
+    for (uint64_t left = rng.below(400); left > 0; --left) ASSERT_TRUE(engine->write(history.batch(model)).ok());
+    const Model then = model;
+    portion_halvings = seed % 2 == 0 ? 10 : 0;
+    const std::unique_ptr<SnapshotSource> source = engine->snapshot_to_save(kept);
+    const auto disturb = [&] {
+      if (engine == nullptr || !rng.chance(0.2)) return;
+      const std::string key = history.key(), value = history.value();
+      EXPECT_TRUE(engine->write(history.batch(model)).ok());
+      EXPECT_TRUE(engine->put_now(Family::kData, key, value, Existed::kUnknown));
+      model[{Family::kData, key}] = value;
+      if (rng.chance(0.002)) engine->snapshot_to_save(kept);
+      if (rng.chance(0.002) && engine->clear().ok()) model.clear();
+      if (rng.chance(0.002)) engine.reset();
+    };
+    for (uint64_t left = rng.below(100); left > 0; --left) disturb();
+    EXPECT_TRUE(read_all(*source, disturb) == then) << "seed " << seed;
+    portion_halvings = 0;
+    EXPECT_EQ(kept->bytes(), 0U);
+    EXPECT_TRUE(engine == nullptr || read_all(*engine->snapshot(), [] {}) == model) << "seed " << seed;
+  }
+}
+
+TEST(SavePoint, is_read_on_another_thread) {
+  History history(1);
+  Model model;
+  const auto kept = std::make_shared<MemoryMeter>();
+  const std::unique_ptr<Engine> engine = make_memory_engine({});
+  for (int round = 0; round < 20; ++round) {
+    const Model then = model;
+    std::thread saver([&, source = engine->snapshot_to_save(kept)] {
+      EXPECT_TRUE(read_all(*source, std::this_thread::yield) == then);
+    });
+    for (int i = 0; i < 100; ++i) EXPECT_TRUE(engine->write(history.batch(model)).ok());
+    saver.join();
+  }
+}
+
+TEST(SavePoint, costs_memory_only_for_the_keys_that_change) {
+  constexpr int kKeys = 100'000;
+  const auto kept = std::make_shared<MemoryMeter>();
+  const std::unique_ptr<Engine> engine = make_memory_engine({});
+  const auto put_each = [&](int step, char letter) {
+    for (int i = 0; i < kKeys; i += step)
+      engine->put_now(Family::kData, std::to_string(i), std::string(200, letter), Existed::kUnknown);
+  };
+  put_each(1, 'a');
+  const uint64_t before = engine->memory_used();
+  std::unique_ptr<SnapshotSource> source = engine->snapshot_to_save(kept);
+  put_each(50, 'b');
+  EXPECT_GT(kept->bytes(), kKeys / 50 * 200U);
+  EXPECT_LT(engine->memory_used() + kept->bytes(), before + before / 20);
+  source.reset();
+  put_each(1, 'c');
+  EXPECT_EQ(kept->bytes(), 0U);
 }
 
 // S10: the same history gives the same state, with every engine and every seed.

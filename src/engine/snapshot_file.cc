@@ -103,7 +103,7 @@ Result<bool> SnapshotSave::step(size_t bytes) {
   for (size_t added = 0; added < bytes;) {
     if (it_ == nullptr) {
       if (next_family_ == kFamilyCount) return true;
-      it_ = snapshot_.iterate(kFamilies[next_family_++], "", "");
+      it_ = snapshot_.all_of(kFamilies[next_family_++]);
     }
     if (!it_->valid()) {
       FLUX_RETURN_IF_ERROR(it_->status());
@@ -117,7 +117,7 @@ Result<bool> SnapshotSave::step(size_t bytes) {
   return false;
 }
 
-Result<SnapshotInfo> save_snapshot(const Snapshot& snapshot, env::Fs& fs, std::string dir, std::string name,
+Result<SnapshotInfo> save_snapshot(const SnapshotSource& snapshot, env::Fs& fs, std::string dir, std::string name,
                                    std::string_view meta) {
   FLUX_TRY(const std::unique_ptr<SnapshotWriter> writer,
            SnapshotWriter::create(fs, std::move(dir), std::move(name), meta));

@@ -114,20 +114,20 @@ class SnapshotReader {
 // object.
 class SnapshotSave {
  public:
-  SnapshotSave(const Snapshot& snapshot, SnapshotWriter& writer) : snapshot_(snapshot), writer_(writer) {}
+  SnapshotSave(const SnapshotSource& snapshot, SnapshotWriter& writer) : snapshot_(snapshot), writer_(writer) {}
 
   // Adds about `bytes` more. Returns true when everything is added; then call finish() on the writer.
   Result<bool> step(size_t bytes);
 
  private:
-  const Snapshot& snapshot_;
+  const SnapshotSource& snapshot_;
   SnapshotWriter& writer_;
   size_t next_family_ = 0;
   std::unique_ptr<Iterator> it_;
 };
 
 // Saves the whole snapshot at once.
-Result<SnapshotInfo> save_snapshot(const Snapshot& snapshot, env::Fs& fs, std::string dir, std::string name,
+Result<SnapshotInfo> save_snapshot(const SnapshotSource& snapshot, env::Fs& fs, std::string dir, std::string name,
                                    std::string_view meta);
 
 }  // namespace flux::engine

@@ -56,11 +56,11 @@ void Snapshots::take(Replica& replica, Done done, LogLength log) {
   saving_.insert(replica.id());
   ++replica.record().snapshots_taken;
   struct Save {
-    std::unique_ptr<engine::Snapshot> snapshot;
+    std::unique_ptr<engine::SnapshotSource> snapshot;
     Result<SavedSnapshot> saved = Status(ErrorCode::kCancelled, "not saved");
   };
   auto save = std::make_shared<Save>();
-  save->snapshot = replica.engine().snapshot();
+  save->snapshot = replica.engine().snapshot_to_save(parts_.shared.admission.kept_for_saves());
   const raft::SnapshotMeta& meta = *present;
   log::info("group {}: taking a snapshot at {}", replica.id(), meta.last);
   // The reserve has room for one more snapshot, and that of another group may be next in the queue.

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <optional>
 
+#include "engine/memory/save_point.h"
 #include "engine/memory/table.h"
 #include "engine/memory/table_iterator.h"
 #include "engine/snapshot_file.h"
@@ -143,6 +144,7 @@ class MemoryEngine final : public Engine {
  public:
   explicit MemoryEngine(const MemoryOptions& options)
       : seed_(options.hash_seed), meter_(std::make_shared<MemoryMeter>()), tables_(empty_tables()) {}
+  ~MemoryEngine() override { leave_save_point(); }
 
   Result<bool> get(Family family, std::string_view key, PinnedValue& value) override {
     std::string_view found;
@@ -181,6 +183,14 @@ class MemoryEngine final : public Engine {
   bool put_now(Family family, std::string_view key, std::string_view value, Existed existed) override {
     if (key.size() > kKeyBytesMax) return false;  // write() reports the error
     changes_ += 1;
+    if (save_point_ != nullptr) [[unlikely]]
+      return apply_while_saving({.kind = Batch::Kind::kPut,
+                                 .family = family,
+                                 .existed = existed,
+                                 .key = key,
+                                 .value = value,
+                                 .keys = {}}),
+             true;
     put(table(family), key, value, existed);
     return true;
   }
@@ -195,10 +205,17 @@ class MemoryEngine final : public Engine {
 
   std::unique_ptr<Snapshot> snapshot() override { return std::make_unique<MemorySnapshot>(meter_, seed_, tables_); }
 
+  std::unique_ptr<SnapshotSource> snapshot_to_save(const std::shared_ptr<MemoryMeter>& kept) override {
+    leave_save_point();
+    save_point_ = std::make_shared<SavePoint>(tables_, meter_, kept);
+    return SavePoint::source_of(save_point_);
+  }
+
   Status write(Batch&& batch) override {
     FLUX_RETURN_IF_ERROR(check_key_sizes(batch));
     changes_ += 1;
-    for (size_t i = 0; i < batch.size(); ++i) apply(batch.change(i));
+    for (size_t i = 0; i < batch.size(); ++i)
+      save_point_ == nullptr ? apply(batch.change(i)) : apply_while_saving(batch.change(i));
     return {};
   }
 
@@ -206,6 +223,7 @@ class MemoryEngine final : public Engine {
 
   Status clear() override {
     changes_ += 1;
+    leave_save_point();
     tables_ = empty_tables();
     return {};
   }
@@ -222,6 +240,7 @@ class MemoryEngine final : public Engine {
     }
     for (TableLoader& loader : loaders) loader.finish();
     changes_ += 1;
+    leave_save_point();
     tables_ = std::move(fresh);
     return {};
   }
@@ -288,11 +307,27 @@ class MemoryEngine final : public Engine {
     }
   }
 
+  void apply_while_saving(const Batch::Change& change) {
+    if (save_point_->has_ended()) return save_point_.reset(), apply(change);
+    const auto lock = save_point_->lock();
+    change.kind == Batch::Kind::kEraseRange ? save_point_->keep_range(change.family, change.key, change.value)
+                                            : save_point_->keep(change.family, change.key);
+    apply(change);
+  }
+
+  void leave_save_point() {
+    const std::shared_ptr<SavePoint> point = std::exchange(save_point_, nullptr);
+    if (point == nullptr) return;
+    const auto lock = point->lock();
+    point->freeze();
+  }
+
   const uint64_t seed_;
   const std::shared_ptr<MemoryMeter> meter_;  // shared with snapshots, which may be destroyed last
   std::vector<Table> tables_;                 // by family
   uint64_t changes_ = 0;                      // counts changes, for iterators
   Dispose dispose_;
+  std::shared_ptr<SavePoint> save_point_;  // shared with the pass that saves it
 };
 
 }  // namespace

@@ -118,6 +118,7 @@ class Table {
   // The sum of Leaf::data_bytes(). The first call visits all leaves, so that put() need not count before anybody asks.
   uint64_t data_bytes() const;
 
+  bool get(std::string_view key, std::string_view& value) const { return find(*root_, seed_, key, value); }
   // Both return whether the key existed before.
   bool put(std::string_view key, std::string_view value);
   bool erase(std::string_view key);

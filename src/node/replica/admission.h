@@ -7,11 +7,13 @@
 #include <algorithm>
 #include <atomic>
 #include <map>
+#include <memory>
 #include <mutex>
 #include <optional>
 
 #include "base/status.h"
 #include "base/types.h"
+#include "engine/memory/memory_meter.h"
 #include "node/replica/grace.h"
 #include "node/replica/quota_account.h"
 #include "node/replica/wait_counts.h"
@@ -25,7 +27,10 @@ class Admission {
   explicit Admission(uint64_t memory_bytes_max, uint64_t system_bytes_max = 0)
       : system_bytes_max_(system_bytes_max == 0 ? UINT64_MAX : system_bytes_max), memory_bytes_max_(memory_bytes_max) {}
 
-  void set_memory_used(uint64_t bytes) { memory_used_ = bytes; }
+  void set_memory_used(uint64_t bytes) {
+    memory_used_ = bytes;
+    lasting_bytes_ = bytes - std::min(bytes, kept_for_saves_->bytes());
+  }
   void set_disk(DiskLevel level) { disk_ = level; }
   // The disk of another node is short, and that holds until `until`.
   void note_short_peer(NodeId peer, MonoTime until, uint64_t free_bytes) {
@@ -57,7 +62,7 @@ class Admission {
   }
   bool can_evict() const { return can_evict_; }
   bool lacks_controller() const { return lacks_controller_; }
-  // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a snapshot may copy all of it
+  // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a backup may copy all of it
   // for a moment, and large requests have several copies. Neither must stop the writes of a cache.
   uint64_t refusal_bytes() const {
     const uint64_t max = memory_bytes_max_;
@@ -65,7 +70,14 @@ class Admission {
   }
   bool over_memory() const {
     const uint64_t max = memory_bytes_max_;
-    return max != 0 && memory_used_ > max && memory_used_ > refusal_bytes();
+    return max != 0 && lasting_bytes_ > max && lasting_bytes_ > refusal_bytes();
+  }
+  // Counts the old values that snapshots keep until they have saved them. They refuse no write.
+  const std::shared_ptr<engine::MemoryMeter>& kept_for_saves() const { return kept_for_saves_; }
+  // Whether replicas must wait with their next entries until a snapshot has saved some of those values.
+  bool waits_for_saves() const {
+    const uint64_t kept = kept_for_saves_->bytes(), max = memory_bytes_max_;
+    return max != 0 && kept > max / kShareOfSaves && lasting_bytes_ + kept > refusal_bytes();
   }
 
   // Errors of these are definite: the write was not proposed.
@@ -91,10 +103,14 @@ class Admission {
     uint64_t free_bytes = 0;
   };
   static constexpr uint64_t kBufferBytes = uint64_t{256} << 20;
+  // Snapshots may keep this part of the limit also on a full node, so that its deletions go on.
+  static constexpr uint64_t kShareOfSaves = 32;
 
   const uint64_t system_bytes_max_;
   std::atomic<uint64_t> memory_bytes_max_;
   std::atomic<uint64_t> memory_used_ = 0;
+  std::atomic<uint64_t> lasting_bytes_ = 0;  // memory_used_ without kept_for_saves_
+  const std::shared_ptr<engine::MemoryMeter> kept_for_saves_ = std::make_shared<engine::MemoryMeter>();
   std::atomic<DiskLevel> disk_ = DiskLevel::kRoomy;
   std::atomic<bool> can_evict_ = false;
   std::atomic<bool> lacks_controller_ = false;

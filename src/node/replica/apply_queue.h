@@ -16,10 +16,11 @@ namespace flux::node {
 
 class ApplyQueue {
  public:
-  // Set while entries wait because the engine is behind, or fetches their keys.
+  // Set while entries wait because the engine is behind, fetches their keys, or keeps too much for a snapshot.
   struct EngineWait {
     MonoTime since;
     MonoTime next_look;
+    api::Wait why = api::Wait::kEngine;
   };
 
   // The references must outlive the queue.
@@ -36,12 +37,15 @@ class ApplyQueue {
   std::span<const Entry> ready() {
     constexpr Micros kLookPause = Millis(2);
     if (replica_.has_paused_entry) return std::span(entries_).first(1);
-    const size_t count = replica_.engine().is_behind() ? 0
-                         : ahead_.is_needed()          ? ahead_.fetch_for(entries_)
-                                                       : entries_.size();
+    const bool lacks_memory = !replica_.is_control() && replica_.host().admission().waits_for_saves();
+    const size_t count = lacks_memory || replica_.engine().is_behind() ? 0
+                         : ahead_.is_needed()                          ? ahead_.fetch_for(entries_)
+                                                                       : entries_.size();
     if (count > 0) return wait_.reset(), std::span(entries_).first(count);
     const MonoTime now = replica_.host().loop().now();
-    wait_ = {.since = wait_ ? wait_->since : now, .next_look = now + kLookPause};
+    wait_ = {.since = wait_ ? wait_->since : now,
+             .next_look = now + kLookPause,
+             .why = lacks_memory ? api::Wait::kMemory : api::Wait::kEngine};
     replica_.core().set_apply_behind(true);
     return {};
   }

@@ -95,7 +95,7 @@ Result<uint64_t> SnapshotStore::restore(GroupId group, engine::Engine& engine) {
   return uint64_t{0};
 }
 
-Result<SavedSnapshot> SnapshotStore::save(GroupId group, const engine::Snapshot& snapshot,
+Result<SavedSnapshot> SnapshotStore::save(GroupId group, const engine::SnapshotSource& snapshot,
                                           const raft::SnapshotMeta& meta) {
   std::string encoded;
   Encoder encoder(encoded);

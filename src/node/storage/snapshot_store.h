@@ -62,7 +62,7 @@ class SnapshotStore {
   // Removes the files that a crash has left incomplete.
   Status remove_incomplete(GroupId group);
   // Writes a snapshot, syncs it, and removes old ones. Slow.
-  Result<SavedSnapshot> save(GroupId group, const engine::Snapshot& snapshot, const raft::SnapshotMeta& meta);
+  Result<SavedSnapshot> save(GroupId group, const engine::SnapshotSource& snapshot, const raft::SnapshotMeta& meta);
   // Returns the newest complete snapshot that is not damaged. On kIo an older one is not tried, because it would not
   // help.
   Result<std::optional<SavedSnapshot>> newest(GroupId group);

@@ -1,0 +1,77 @@
+// The state of a memory engine at one moment, for a single pass that saves it while the engine is written.
+//
+// A Snapshot shares all leaves with the engine, so a write copies a whole leaf, and few writes double the memory. A
+// save point shares one leaf at a time. Of a key that the pass has yet to reach it keeps the old value, until the pass
+// gets there.
+//
+// The engine's thread calls the first four functions, and one other thread reads.
+#pragma once
+
+#include <absl/container/btree_map.h>
+
+#include <array>
+#include <atomic>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "engine/engine.h"
+#include "engine/memory/table.h"
+
+namespace flux::engine {
+
+class SavePoint {
+ public:
+  // `tables` are by family, and must stay until freeze(). `of_tables` counts their memory, `kept` that of old values.
+  SavePoint(const std::vector<Table>& tables, std::shared_ptr<MemoryMeter> of_tables,
+            std::shared_ptr<MemoryMeter> kept);
+  SavePoint(const SavePoint&) = delete;
+  SavePoint& operator=(const SavePoint&) = delete;
+
+  // Hold it from a call of the next three functions until the tables are changed.
+  std::unique_lock<std::mutex> lock() { return std::unique_lock(mutex_); }
+  void keep(Family family, std::string_view key);
+  // A long range freezes its family.
+  void keep_range(Family family, std::string_view low, std::string_view high);
+  // From now on the save point shares all leaves, like a Snapshot, and needs the tables no more.
+  void freeze();
+
+  // The pass over the state. It has ended when the source is destroyed.
+  static std::unique_ptr<SnapshotSource> source_of(std::shared_ptr<SavePoint> point);
+  bool has_ended() const { return has_ended_; }
+
+ private:
+  class Source;
+  class Pass;
+  using OldValue = std::optional<std::string>;  // nullopt: the key did not exist
+  struct OfFamily {
+    std::optional<std::string> unread_from = std::string();  // nullopt: the pass has got all keys
+    absl::btree_map<std::string, OldValue, std::less<>> old_values;
+    Cow<Root> frozen;
+    bool watches(std::string_view key) const { return !frozen && unread_from && key >= *unread_from; }
+  };
+  // The keys of [low, high): those of the leaf, unless they have an old value.
+  struct Stretch {
+    std::string low;
+    std::string high;  // empty: no bound
+    Cow<Leaf> leaf;    // may be null
+    std::vector<std::pair<std::string, OldValue>> old_values;
+  };
+
+  static size_t bytes_of(const std::string& key, const OldValue& value);
+  const Root& root_of(Family family) const;
+  // Returns false at the end of the family.
+  bool take_next(Family family, Stretch& stretch);
+  void drop_all();
+
+  const std::vector<Table>& tables_;
+  const std::shared_ptr<MemoryMeter> of_tables_;  // outlives the leaves
+  const std::shared_ptr<MemoryMeter> kept_;
+  std::atomic<bool> has_ended_ = false;
+  std::mutex mutex_;  // guards families_, and the tables against changes
+  std::array<OfFamily, kFamilyCount> families_;
+};
+
+}  // namespace flux::engine
