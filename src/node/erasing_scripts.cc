@@ -1,6 +1,8 @@
 #include "node/erasing_scripts.h"
 
+#include <algorithm>
 #include <functional>
+
 #include "api/request_codec.h"
 
 namespace flux::node {
@@ -14,7 +16,9 @@ class ErasingStore final : public api::ScriptStore {
 
   api::WriteReply run(std::span<const api::Command> commands) override {
     if (refusal_.ok())
-      refusal_ = check_quotas(accounts_, keyspace(), commands, std::bind_front(&ErasingStore::exists, this));
+      refusal_ = check_quotas(accounts_, keyspace(), commands, std::bind_front(&ErasingStore::exists, this), drains_);
+    has_added_ = has_added_ || !api::erases_only(commands);
+    drains_ = drains_ || (!has_added_ && std::ranges::any_of(commands, takes_away));
     if (lacks_disk_ && !api::erases_only(commands)) {
       refusal_ = {ErrorCode::kNoSpace,
                   "no space left on the disk of the log, except for a reserve: the script would add data, so it has "
@@ -48,6 +52,8 @@ class ErasingStore final : public api::ScriptStore {
   const bool lacks_disk_;
   const QuotaAccounts& accounts_;
   Status refusal_;
+  bool has_added_ = false;
+  bool drains_ = false;  // see check_quotas()
 };
 
 class SpaceGuard final : public api::ScriptEngine {

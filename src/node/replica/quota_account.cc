@@ -37,11 +37,10 @@ Status check_keys(const QuotaAccount& account, const api::Command& command, size
   return {};
 }
 
-Status check_command(const QuotaAccount& account, const api::Command& command, bool stays_in_keyspace,
-                     KeyExists exists) {
+Status check_command(const QuotaAccount& account, const api::Command& command, bool stays_in_keyspace, KeyExists exists,
+                     bool drains) {
   // Such a value would drive all other keys out of a cache.
-  const auto* const put = std::get_if<api::Put>(&command);
-  if (put != nullptr && account.quota.bytes != 0 && put->value.size() > account.quota.bytes) {
+  if (account.quota.bytes != 0 && carried_bytes(command) > account.quota.bytes) {
     return {ErrorCode::kOutOfMemory, fmt::format("the value is larger than the quota of {} bytes of keyspace {}",
                                                  account.quota.bytes, account.name)};
   }
@@ -53,6 +52,7 @@ Status check_command(const QuotaAccount& account, const api::Command& command, b
     if (account.has_overdrawn_bytes()) return quota_reached(account, account.quota.bytes, "bytes");
     return !renames && account.has_overdrawn_keys() ? check_keys(account, command, 1, exists) : Status();
   }
+  if (drains && !account.has_overdrawn_bytes() && !account.has_overdrawn_keys()) return {};
   if (!account.lacks_bytes()) return check_keys(account, command, copy != nullptr ? 1 : 0, exists);
   const api::CommandScope scope = api::scope_of(command);
   const bool writes = std::ranges::count(scope.keys(), api::Access::kWrite, &api::KeyAccess::access) != 0;
@@ -109,15 +109,34 @@ api::QuotaUse QuotaAccount::describe() const {
   return {name, quota, {bytes_, keys_, standing_.requests_per_second}, standing_.is_complete && !is_outdated_, evicts_};
 }
 
+size_t carried_bytes(const api::Command& command) {
+  return std::visit(Overloaded{[](const api::Put& put) { return put.value.size(); },
+                               [](const api::Append& append) { return append.value.size(); },
+                               [](const api::SetRange& range) { return range.value.size(); },
+                               [](const api::HashPut& put) { return put.pairs.size(); },
+                               [](const api::Restore& restore) { return restore.contents.size(); },
+                               [](const api::Operation& operation) {
+                                 return operation.has(api::Operation::kGrows) ? operation.arguments.size() : 0;
+                               },
+                               [](const auto&) { return size_t{0}; }},
+                    command);
+}
+
+bool takes_away(const api::Command& command) {
+  if (const auto* const operation = std::get_if<api::Operation>(&command))
+    return operation->has(api::Operation::kWrites) && !operation->has(api::Operation::kGrows);
+  return std::holds_alternative<api::Delete>(command) || std::holds_alternative<api::HashDelete>(command);
+}
+
 Status check_quotas(const QuotaAccounts& accounts, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
-                    KeyExists exists) {
+                    KeyExists exists, bool drains) {
   api::KeyspaceCursor cursor(keyspace);
   for (const api::Command& command : commands) {
     cursor.advance(command);
     const api::KeyspaceRef target = cursor.of_key(1);  // that of the command, or of a copy's destination
     const auto found = accounts.find(target.id);
     if (found == accounts.end()) continue;
-    FLUX_RETURN_IF_ERROR(check_command(*found->second, command, target == cursor.present(), exists));
+    FLUX_RETURN_IF_ERROR(check_command(*found->second, command, target == cursor.present(), exists, drains));
   }
   return {};
 }

@@ -58,6 +58,9 @@ class QuotaAccount {
   // the quota, counted from the lowest use since it is full.
   bool has_overdrawn_bytes() const { return lacks_bytes() && overdraws(bytes_, full_at_bytes_, quota.bytes); }
   bool has_overdrawn_keys() const { return lacks_keys() && overdraws(keys_, full_at_keys_, quota.keys); }
+  // How much a keyspace that refuses writes may grow before its use must be measured again: what is left of its quota,
+  // but not so little that overwrites would take a commit each. UINT64_MAX: any amount.
+  SpaceUse step() const { return {step_of(bytes_, quota.bytes), step_of(keys_, quota.keys)}; }
   SpaceUse cap() const;
   api::QuotaUse describe() const;
 
@@ -72,6 +75,9 @@ class QuotaAccount {
 
   bool lacks(uint64_t used, uint64_t limit, uint64_t lead) const {
     return limit != 0 && used >= limit && (!evicts_ || used - limit > std::max(limit, lead));
+  }
+  uint64_t step_of(uint64_t used, uint64_t limit) const {
+    return limit == 0 || evicts_ ? UINT64_MAX : std::max(limit - std::min(limit, used), limit / 8 + 1);
   }
   static bool overdraws(uint64_t used, uint64_t full_at, uint64_t limit) {
     return used > full_at && used - full_at >= limit;
@@ -99,9 +105,16 @@ struct Quotas {
   api::Traffic traffic;
 };
 
-// kOutOfMemory if the commands may let a keyspace grow that is full. `exists` may say no in doubt.
+// The bytes of values that a command brings.
+size_t carried_bytes(const api::Command& command);
+// Whether a command changes data, and only removes or moves it.
+bool takes_away(const api::Command& command);
+
+// kOutOfMemory if the commands may let a keyspace grow that is full. `exists` may say no in doubt. `drains`: they
+// belong to a script whose first write has taken something away, as that of a queue's worker does. They may then add
+// what LMOVE may.
 using KeyExists = absl::FunctionRef<bool(api::KeyspaceRef keyspace, std::string_view key)>;
 Status check_quotas(const QuotaAccounts& accounts, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
-                    KeyExists exists);
+                    KeyExists exists, bool drains = false);
 
 }  // namespace flux::node

@@ -1,8 +1,11 @@
 #include "node/replica/quota_guard.h"
 
 #include <algorithm>
+#include <functional>
 
+#include "api/command_scope.h"
 #include "api/request_codec.h"
+#include "base/text.h"
 #include "kv/collection_format.h"
 
 namespace flux::node {
@@ -16,6 +19,12 @@ constexpr int64_t kHurriedPauseFactor = 3;
 constexpr Micros kHurriedStep = Millis(8);
 // With so many keys, their mean size tells enough about those that have come since.
 constexpr uint64_t kKeysForMean = 10'000;
+// With room for more keys, each key of a write counts as a new one, which spares a read.
+constexpr uint64_t kKeysLookedUpMax = 65'536;
+
+bool keeps_size(const api::Command& command) {
+  return std::holds_alternative<api::SetExpiry>(command) || std::holds_alternative<api::Look>(command);
+}
 
 }  // namespace
 
@@ -31,17 +40,54 @@ Status QuotaGuard::check(const api::WriteRequest& request) {
   const QuotaAccounts& accounts = accounts_.get();
   const auto own = accounts.find(request.keyspace.id);
   if (own != accounts.end()) measure(*own->second);
-  const auto exists = [this](api::KeyspaceRef of, std::string_view key) {
-    if (replica_.install) return false;
-    engine::PinnedValue value;
-    const Result<bool> found =
-        replica_.state_machine().engine().get(engine::Family::kData, api::encoded_key(of, key), value);
-    return found.ok() && *found;
-  };
-  FLUX_RETURN_IF_ERROR(check_quotas(accounts, request.keyspace, request.commands, exists));
-  if (own == accounts.end() || !is_scanned(*own->second)) return {};
+  FLUX_RETURN_IF_ERROR(
+      check_quotas(accounts, request.keyspace, request.commands, std::bind_front(&QuotaGuard::exists, this)));
+  if (own == accounts.end()) return {};
+  FLUX_RETURN_IF_ERROR(note_growth(*own->second, request));
+  if (!is_scanned(*own->second) || std::ranges::all_of(request.commands, keeps_size)) return {};
   if (std::string bytes; api::append_request(bytes, request).ok()) meters_[own->first].written += bytes.size();
   return {};
+}
+
+bool QuotaGuard::exists(api::KeyspaceRef keyspace, std::string_view key) const {
+  if (replica_.install) return false;
+  engine::PinnedValue value;
+  const Result<bool> found =
+      replica_.state_machine().engine().get(engine::Family::kData, api::encoded_key(keyspace, key), value);
+  return found.ok() && *found;
+}
+
+Status QuotaGuard::note_growth(const QuotaAccount& account, const api::WriteRequest& request) {
+  const auto* const script = request.commands.empty() ? nullptr : std::get_if<api::Script>(&request.commands.back());
+  Growth& growth = growths_.try_emplace(account.keyspace.id, Growth{.step = account.step()}).first->second;
+  SpaceUse more{.bytes = script != nullptr ? script->bytes.size() : 0};
+  for (const api::Command& command : request.commands) {
+    // A script may make the keys that it declares.
+    const bool is_declared = script != nullptr && std::holds_alternative<api::Compare>(command);
+    if (!is_declared && api::erases_only({&command, 1})) continue;
+    more.bytes += carried_bytes(command);
+    const api::CommandScope scope = api::scope_of(command);
+    for (const api::KeyAccess& each : scope.keys()) {
+      more.bytes += each.key.size();
+      more.keys += growth.step.keys > kKeysLookedUpMax ||
+                   (!exists(request.keyspace, each.key) && growth.new_keys.insert(fnv1a(each.key)).second);
+    }
+  }
+  if (request.mixed_run && request.commands.size() > 1 &&
+      (more.bytes > growth.step.bytes || more.keys > growth.step.keys)) {
+    growth.new_keys.clear();  // they will come again
+    return {ErrorCode::kTooLarge, "the mixed run may pass a quota by far; send fewer commands at once"};
+  }
+  growth.amount += more;
+  is_ahead_ = is_ahead_ || growth.amount.bytes >= growth.step.bytes || growth.amount.keys >= growth.step.keys;
+  return {};
+}
+
+void QuotaGuard::forget_growth() {
+  for (const auto& [id, growth] : std::exchange(growths_, {})) {
+    if (is_ahead_) meters_[id].stepped_at = {};
+  }
+  is_ahead_ = false;
 }
 
 SpaceUse QuotaGuard::measure(QuotaAccount& account, Urgency urgency) {

@@ -4,6 +4,8 @@
 // Owned by the replica's worker; not thread-safe.
 #pragma once
 
+#include <absl/container/flat_hash_set.h>
+
 #include <deque>
 #include <map>
 
@@ -19,9 +21,15 @@ class QuotaGuard {
 
   // False spares the checks.
   bool has_quotas() { return !accounts_.get().empty(); }
-  // As check_quotas(). The second form takes an encoded request.
+  // As check_quotas(). The second form takes an encoded request. kTooLarge: a mixed run may add more than a step.
   Status check(const api::WriteRequest& request);
   Status check(std::string_view request);
+
+  // Whether the requests that have passed may add more than QuotaAccount::step(). Then the next ones cannot be judged.
+  bool is_ahead_of_measure() const { return is_ahead_; }
+  bool has_growth() const { return !growths_.empty(); }
+  // Call it when those requests are applied.
+  void forget_growth();
 
   // Returns the newest measure of what the group serves, and tells it to the account. Keys are exact. Bytes are
   // measured anew as often as a small share of the time allows.
@@ -49,6 +57,14 @@ class QuotaGuard {
     Micros step_time{0};
     SpaceUse estimate() const;
   };
+  // What the requests since forget_growth() may add to a keyspace.
+  struct Growth {
+    SpaceUse step;  // of the account, before the first of them
+    SpaceUse amount = {};
+    absl::flat_hash_set<size_t> new_keys = {};  // their hashes; only while the step is small
+  };
+  bool exists(api::KeyspaceRef keyspace, std::string_view key) const;
+  Status note_growth(const QuotaAccount& account, const api::WriteRequest& request);
   void begin_pass(Meter& meter, api::KeyspaceRef keyspace) const;
   // Whether the quota of bytes depends on scans.
   bool is_scanned(const QuotaAccount& account) const;
@@ -60,6 +76,8 @@ class QuotaGuard {
   Quotas& quotas_;
   Published<QuotaAccounts>::Reader accounts_{quotas_.accounts};
   std::map<KeyspaceId, Meter> meters_;
+  std::map<KeyspaceId, Growth> growths_;
+  bool is_ahead_ = false;
 };
 
 }  // namespace flux::node

@@ -139,7 +139,7 @@ void WritePath::write(const api::WriteRequest& request, api::WriteDone done, con
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
   if (core().may_propose().ok() && !holds_writes_back() && !queue_.has_pending() && !needs_check &&
-      (gate_.is_open() || gate_.lets_pass(request, waiter, host_.loop().now()))) {
+      !waits_for_quotas() && (gate_.is_open() || gate_.lets_pass(request, waiter, host_.loop().now()))) {
     Status status = estimate_work(request, false, waiter.work);
     if (status.ok()) status = gather(request, waiter);
     return status.ok() ? replica_.wake() : refuse(std::move(waiter), status);
@@ -309,10 +309,19 @@ void WritePath::send_elsewhere(WaitingWrite write) {
 
 void WritePath::keep_pending(WaitingWrite write) {
   if (replica_.is_retiring) return send_elsewhere(std::move(write));
-  FLUX_PROBE("a write waits for a leader");
-  write.waiter.waits.set(api::Wait::kLeader, host_.loop().now());
+  const bool awaits_measure = quotas_.is_ahead_of_measure() && replica_.leads();
+  if (awaits_measure) FLUX_PROBE("a write waits until a quota has counted the earlier ones");
+  if (!awaits_measure) FLUX_PROBE("a write waits for a leader");
+  write.waiter.waits.set(awaits_measure ? api::Wait::kEarlierEntries : api::Wait::kLeader, host_.loop().now());
   queue_.add_pending(std::move(write));
   replica_.wake();
+}
+
+void WritePath::end_wait_for_quotas() {
+  if (has_writes_that_will_end() || !replica_.is_readable()) return;
+  const bool has_held_back = quotas_.is_ahead_of_measure();
+  quotas_.forget_growth();
+  if (has_held_back) retry_pending();
 }
 
 void WritePath::retry_pending() {
@@ -338,7 +347,7 @@ api::Wait WritePath::wait_of_next() const {
   // Programs that are being confirmed may have to run again, and must not see later writes then.
   if (is_confirming_scripts_) return kQuorum;
   if (!core().may_propose().ok()) return kNone;  // the core will refuse the entry, and its writes go elsewhere
-  if (committed_.engine_wait()) return kEngine;
+  if (committed_.engine_wait()) return committed_.engine_wait()->why;
   if (waits_for_copies()) return kMemory;
   if (evictor_.is_behind() && waits_for_eviction()) return kEviction;
   // On a short disk, only deletions are gathered.

@@ -85,6 +85,8 @@ class WritePath {
   void on_applied(const Entry& entry, const Interest& interest, std::vector<api::WriteReply>& replies);
   void send_answers() {
     for (Answer& answer : std::exchange(answers_, {})) answer.done(std::move(answer.reply));
+    if (quotas_.has_growth()) [[unlikely]]
+      end_wait_for_quotas();
   }
   // At a leader: finishes transactions over groups that were decided, and ends the locks of aborted ones.
   void resolve_locks() {
@@ -171,8 +173,14 @@ class WritePath {
     const bool returns_gathered =
         (queue_.has_gathered() || queue_.has_latched() || queue_.has_deferred() || coordinator_.count() > 0) &&
         !core().may_propose().ok();
-    return holds_writes_back() || queue_.has_pending() || returns_gathered;
+    return holds_writes_back() || queue_.has_pending() || returns_gathered || waits_for_quotas();
   }
+  // Writes that wait for a lock do not count, because its end may be among the new ones.
+  bool has_writes_that_will_end() const { return queue_.has_proposed() || has_room_for_next(); }
+  bool waits_for_quotas() const {
+    return quotas_.is_ahead_of_measure() && replica_.leads() && has_writes_that_will_end();
+  }
+  void end_wait_for_quotas();
   // Whether the next entry must wait until the memory of earlier copies is known. REQUIRES: there is one.
   bool waits_for_copies() const;
   // Returns false if the next entry must wait for another turn.
