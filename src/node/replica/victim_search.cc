@@ -29,7 +29,8 @@ uint64_t data_bytes_of(std::string_view encoded_key, const kv::Record& record) {
     // Each field of a hash is an entry with the name of the key. Other types have pages.
     const Result<types::CollectionHead> head = types::read_head(record);
     const bool is_hash = record.type == api::ValueType::kHash;
-    if (head.ok()) bytes += std::max(head->bytes, head->count);
+    // The count of a string is its length, with the zeros that are not stored.
+    if (head.ok()) bytes += record.is_string() ? head->bytes : std::max(head->bytes, head->count);
     if (head.ok() && is_hash) bytes += head->count * (encoded_key.size() + kEntryBytes);
   }
   return bytes + bytes / 4;
