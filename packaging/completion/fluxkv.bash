@@ -9,10 +9,10 @@ _fluxkv() {
   )
   local -A flags=(
     ['fluxkv']='--version'
-    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --listen-sentinel --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --advertise-sentinel --initial-cluster --join --join-as --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-cluster --redis-version --sentinel-name --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --slowlog-log-slower-than --slowlog-max-len --audit-file --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key --listen-etcd --advertise-etcd --listen-etcd-metrics --etcd-door-cert --etcd-door-key --etcd-door-ca --etcd-door-cert-users --etcd-keep-history --etcd-quota --etcd-max-request --etcd-max-txn-ops --etcd-progress-interval --etcd-version'
+    ['fluxkv server']='--name --data-dir --listen-peer --listen-resp --listen-http --listen-wire --listen-grpc --listen-sentinel --advertise-peer --advertise-resp --advertise-http --advertise-wire --advertise-grpc --advertise-sentinel --initial-cluster --join --join-as --password-file --insecure --http-hosts --trusted-gateways --groups --replication --shards --engine --fsync --read-consistency --default-consistency --cross-group --region --zone --clock-drift-ppm --workers --sync-thread --max-memory --max-clients --resp-idle-timeout --resp-cluster --redis-version --sentinel-name --notify-keyspace-events --request-timeout --heartbeat-interval --election-timeout --snapshot-log-bytes --log-keep --wal-segment-bytes --rocksdb-cache --move-rate --split-size --split-rate --lost-after --tls-cert --tls-key --tls-client-ca --tls-client-certs --tls-client-users --peer-tls-cert --peer-tls-key --peer-tls-ca --trace-collector --slowlog-log-slower-than --slowlog-max-len --audit-file --log-level --log-format --config --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key --listen-etcd --advertise-etcd --listen-etcd-metrics --etcd-door-cert --etcd-door-key --etcd-door-ca --etcd-door-cert-users --etcd-keep-history --etcd-quota --etcd-max-request --etcd-max-txn-ops --etcd-progress-interval --etcd-version'
     ['fluxkv dev']='--nodes --data-dir --groups --engine --resp-port --http-port --peer-port --wire-port --grpc-port --log-level --tls'
     ['fluxkv cdc']='--to --from --stream --keyspace --journal --journal-max --endpoints --user --password-file --tls-ca --tls-cert --tls-key --log-level --log-format --config'
-    ['fluxkv gateway']='--endpoints --listen-http --listen-resp --redis-version --sentinel-name --name --user --password-file --insecure --region --zone --workers --max-clients --timeout --idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --audit-file --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
+    ['fluxkv gateway']='--endpoints --listen-http --listen-resp --redis-version --sentinel-name --name --user --password-file --insecure --region --zone --workers --max-clients --timeout --idle-timeout --resp-idle-timeout --drain-delay --rate --burst --rate-shared --rate-user --burst-user --cache-bytes --cluster-tls-ca --cluster-tls-cert --cluster-tls-key --upstream --upstream-ca --proto-set --advertise-http --trace-percent --config --tls-cert --tls-key --tls-client-ca --tls-client-certs --trace-collector --audit-file --log-level --log-format --etcd --etcd-user --etcd-password-file --etcd-ca --etcd-cert --etcd-key'
     ['fluxkv backup']=''
     ['fluxkv backup init']='--key-file --no-encryption --log-level --log-format --config'
     ['fluxkv backup create']='--key-file --endpoints --user --password-file --tls-ca --tls-cert --tls-key --no-encryption --init --log-level --log-format --config'
@@ -63,6 +63,7 @@ _fluxkv() {
     ['fluxkv server --sync-thread']='yes no'
     ['fluxkv server --max-memory']=''
     ['fluxkv server --max-clients']=''
+    ['fluxkv server --resp-idle-timeout']=''
     ['fluxkv server --resp-cluster']='yes no never'
     ['fluxkv server --redis-version']=''
     ['fluxkv server --sentinel-name']=''
@@ -153,6 +154,7 @@ _fluxkv() {
     ['fluxkv gateway --max-clients']=''
     ['fluxkv gateway --timeout']=''
     ['fluxkv gateway --idle-timeout']=''
+    ['fluxkv gateway --resp-idle-timeout']=''
     ['fluxkv gateway --drain-delay']=''
     ['fluxkv gateway --rate']=''
     ['fluxkv gateway --burst']=''

@@ -14,6 +14,7 @@
 #include "main/descriptors.h"
 #include "main/door_times.h"
 #include "main/etcd_agent.h"
+#include "main/live_settings.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
 #include "main/tracing.h"
@@ -161,9 +162,11 @@ Status GatewayProcess::open_doors() {
                        .waiting_bytes = &waiting_bytes_,
                        .settings = {shown("port", std::to_string(options_.listen_resp->port)),
                                     shown("maxclients", std::to_string(connections_max)), shown("save", ""),
-                                    shown("databases", "16"), shown("appendonly", "yes")},
+                                    shown("databases", "16"), shown("appendonly", "yes"),
+                                    shown("timeout", idle_seconds(options_.resp_idle_timeout))},
                        .sentinel = {.name = options_.sentinel_name},
-                       .first_client_id = server::resp::first_client_id_from(system_entropy())}));
+                       .first_client_id = server::resp::first_client_id_from(system_entropy()),
+                       .idle_timeout = options_.resp_idle_timeout}));
   return {};
 }
 

@@ -4,6 +4,7 @@
 
 #include "env/posix/posix_fs.h"
 #include "main/exposure.h"
+#include "main/live_settings.h"
 #include "main/password.h"
 #include "main/server_options.h"
 #include "main/tracing.h"
@@ -93,6 +94,7 @@ std::vector<Setting> gateway_rows(GatewayOptions& options) {
        "3s"},
       time_row("idle-timeout", options.idle_timeout, Millis(1'000), Millis(3'600'000),
                "How long an HTTP connection stays open between two requests"),
+      idle_timeout_row(),
       time_row("drain-delay", options.drain_delay, Micros(), Millis(600'000),
                "After SIGTERM, how long the gateway serves on while /readyz fails"),
       {"rate", "N", "Limit of requests per second; 0: none", "0"},
@@ -158,6 +160,7 @@ Result<GatewayOptions> gateway_options(const Settings& settings, const Resources
   FLUX_TRY(const uint64_t trace_percent, settings.number("trace-percent", 0, 100));
   if (options.traces) gateway.trace_percent = trace_percent;
   FLUX_TRY(options.listen_http, listen_address(settings, "listen-http"));
+  FLUX_TRY(options.resp_idle_timeout, read_idle_timeout(settings));
   if (!settings.get("listen-resp").empty()) {
     FLUX_TRY(options.listen_resp, listen_address(settings, "listen-resp"));
   }

@@ -24,6 +24,7 @@ struct GatewayOptions {
   size_t workers = 1;
   size_t connections_max = 20'000;  // of each door
   Micros idle_timeout = Millis(75'000);
+  Micros resp_idle_timeout{0};
   Micros drain_delay = Millis(5'000);
   TlsOptions tls;                                     // for clients
   client::TlsFiles cluster_tls;                       // for the connections to nodes

@@ -65,6 +65,15 @@ LiveSetting max_clients(size_t fit, std::function<server::resp::Door&()> door, s
   return {.name = "maxclients", .get = [door] { return std::to_string(door().connections_max()); }, .prepare = prepare};
 }
 
+LiveSetting idle_timeout(std::function<server::resp::Door&()> door) {
+  const auto prepare = [door](std::string_view value) -> Change {
+    const std::optional<Micros> time = parse_idle_time(value);
+    if (!time) return Status(ErrorCode::kInvalidArgument, "argument must be between 0 and 2147483647 inclusive");
+    return std::function<void()>([door, time = *time] { door().set_idle_timeout(time); });
+  };
+  return {.name = "timeout", .get = [door] { return idle_seconds(door().idle_timeout()); }, .prepare = prepare};
+}
+
 LiveSetting key_events(std::function<server::resp::Door&()> door) {
   const auto prepare = [door](std::string_view value) -> Change {
     FLUX_TRY(const server::resp::EventClasses classes, server::resp::parse_event_classes(value));
@@ -116,6 +125,30 @@ std::optional<Micros> parse_slow_time(std::string_view text) {
   return micros ? std::optional(*micros < 0 ? Micros::max() : Micros(*micros)) : std::nullopt;
 }
 
+std::optional<Micros> parse_idle_time(std::string_view text) {
+  constexpr uint64_t kSecondsMax = INT32_MAX;
+  const std::optional<uint64_t> seconds = parse_whole_number(text);
+  if (seconds) return *seconds <= kSecondsMax ? std::optional<Micros>(Millis(*seconds * 1'000)) : std::nullopt;
+  const std::optional<Micros> time = parse_duration(text);
+  return time && *time % Millis(1'000) == Micros(0) && *time <= Millis(kSecondsMax * 1'000) ? time : std::nullopt;
+}
+
+std::string idle_seconds(Micros timeout) { return std::to_string(timeout / Millis(1'000)); }
+
+Setting idle_timeout_row() {
+  return {
+      "resp-idle-timeout", "TIME",
+      "Close a RESP connection whose client has been idle for so long, as Redis's 'timeout' does; a plain number is "
+      "seconds, and 0 means never",
+      "0"};
+}
+
+Result<Micros> read_idle_timeout(const Settings& settings) {
+  const std::optional<Micros> time = parse_idle_time(settings.get("resp-idle-timeout"));
+  if (!time) return invalid_argument("--resp-idle-timeout is no time of whole seconds, such as 300 or 5m");
+  return *time;
+}
+
 std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::Node& node, api::RequestLog& requests,
                                           size_t clients_fit, std::function<server::resp::Door&()> door,
                                           std::function<void(size_t)> limit_clients) {
@@ -138,7 +171,7 @@ std::vector<LiveSetting> visible_settings(const ProcessOptions& options, node::N
       fixed("save", ""),
       slow_after(requests),
       slow_count_max(requests),
-      fixed("timeout", "0"),
+      idle_timeout(door),
   };
 }
 

@@ -5,11 +5,18 @@
 #include <vector>
 
 #include "main/process_options.h"
+#include "main/settings.h"
 
 namespace flux::main {
 
 // A duration, a number of microseconds, or -1 for never.
 std::optional<Micros> parse_slow_time(std::string_view text);
+
+// The timeout for idle clients, in nodes and gateways: a duration of whole seconds, or their number.
+std::optional<Micros> parse_idle_time(std::string_view text);
+std::string idle_seconds(Micros timeout);
+Setting idle_timeout_row();
+Result<Micros> read_idle_timeout(const Settings& settings);
 
 // `clients_fit`: how many clients the process has descriptors for. `limit_clients` sets the limit of all doors. Neither
 // function is called before the loops run.

@@ -25,6 +25,7 @@ constexpr Storable kStorable[] = {
     {"max-clients", true, "maxclients"},
     {"max-memory", true, "maxmemory"},
     {"notify-keyspace-events", true, "notify-keyspace-events"},
+    {"resp-idle-timeout", true, "timeout"},
     {"slowlog-log-slower-than", true, "slowlog-log-slower-than"},
     {"slowlog-max-len", true, "slowlog-max-len"},
     // See NodeSettings::apply_options().

@@ -359,7 +359,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                           .call = std::bind_front(&node::Node::call_door, node_.get()),
                           .multicast = std::bind_front(&node::Node::multicast, node_.get()),
                           .call_behind_messages = std::bind_front(&node::Node::call_door_behind_messages, node_.get())},
-                .hides_cluster = options.hides_cluster}));
+                .hides_cluster = options.hides_cluster,
+                .idle_timeout = options.resp_idle_timeout}));
   node_settings_->attach(settings, *node_, fit);
   FLUX_TRY(http_, server::http::Door::open(
                       certificates_->door_network("http", {"http/1.1", "http/1.0"}), paced("http", services),

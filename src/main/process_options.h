@@ -33,6 +33,7 @@ struct ProcessOptions {
   std::vector<server::access::Subnet> gateways;  // see server::wire::DoorOptions
   std::string password_file;                     // of the default user; empty: none
   size_t connections_max = 10'000;
+  Micros resp_idle_timeout{0};
   bool resp_cluster = false;                     // redirect RESP clients to leaders, as Redis Cluster does
   server::resp::EventClasses event_classes = 0;  // the events of keys that are published
   server::ReadLevel default_level;               // see server::LoopServices

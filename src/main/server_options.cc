@@ -98,6 +98,7 @@ Status read_watching(const Settings& settings, ProcessOptions& process) {
   const std::optional<Micros> slow = parse_slow_time(settings.get("slowlog-log-slower-than"));
   if (!slow) return invalid_argument("--slowlog-log-slower-than is neither a time like 10ms, nor -1");
   process.slow_after = *slow;
+  FLUX_TRY(process.resp_idle_timeout, read_idle_timeout(settings));
   return {};
 }
 
@@ -182,6 +183,7 @@ std::vector<Setting> server_rows(ServerOptions& options) {
           "limit of its cgroup"),
       number_row("max-clients", process.connections_max, 1, 1'000'000,
                  "Limit of open connections at each of the RESP, wire and gRPC ports"),
+      idle_timeout_row(),
       {"resp-cluster", "yes|no|never",
        "yes: act as a node of Redis Cluster, and redirect clients to the leader of a key's group (MOVED) instead of "
        "forwarding; never: refuse CLUSTER, so that no client takes the nodes for a Redis Cluster",

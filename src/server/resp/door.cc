@@ -6,6 +6,7 @@
 
 #include "api/limits.h"
 #include "server/resp/nodes/deliveries.h"
+#include "server/resp/operators/idle_clients.h"
 #include "server/resp/pubsub/relay_host.h"
 #include "server/resp/scripts/function_changes.h"
 
@@ -68,6 +69,7 @@ class DoorImpl final : public Door, public DoorView {
           .one_server = one_server_.get(),
           .hides_cluster = options_.hides_cluster,
       });
+      per_loop.idle_clients.emplace(*per_loop.context);
       if (each.traffic != nullptr) per_loop.context->traffic.emplace(*each.traffic);
       if (one_server_ != nullptr)
         per_loop.context->deliveries = &per_loop.deliveries.emplace(*per_loop.context, *one_server_, options_.nodes);
@@ -92,6 +94,7 @@ class DoorImpl final : public Door, public DoorView {
       FLUX_TRY(sentinel_listener_, listen(*options_.listen_sentinel, true));
     }
     local_ = listener_->local();
+    if (options_.idle_timeout != Micros(0)) set_idle_timeout(options_.idle_timeout);
     return {};
   }
 
@@ -116,6 +119,12 @@ class DoorImpl final : public Door, public DoorView {
   }
   size_t connections_max() const override { return connections_max_; }
   void set_connections_max(size_t count) override { connections_max_ = count; }
+  Micros idle_timeout() const override { return idle_timeout_; }
+  void set_idle_timeout(Micros timeout) override {
+    idle_timeout_ = timeout;
+    for (const auto& [loop, per_loop] : per_loop_)
+      loop->post([this, &idle = *per_loop->idle_clients] { idle.set_timeout(idle_timeout_); });
+  }
 
   Status receive(size_t /*loop*/, std::string_view message) override {
     if (message == kScriptsFlushed) return scripts_.forget_all(), Status();
@@ -174,6 +183,12 @@ class DoorImpl final : public Door, public DoorView {
     return sum;
   }
 
+  uint64_t commands_per_second(MonoTime now) const override {
+    uint64_t sum = 0;
+    for (const auto& [loop, per_loop] : per_loop_) sum += per_loop->stats.command_rate.per_second(now);
+    return sum;
+  }
+
   void visit_sessions(env::Loop& home, Visit visit, env::Task done) override {
     visit_from(per_loop_.begin(), home, std::move(visit), std::move(done));
   }
@@ -226,6 +241,7 @@ class DoorImpl final : public Door, public DoorView {
     std::shared_ptr<SessionContext> context;
     std::optional<OwnRosters> rosters;     // in a gateway
     std::optional<Deliveries> deliveries;  // in a node
+    std::optional<IdleClients> idle_clients;
     std::map<uint64_t, SessionPtr> sessions;
   };
 
@@ -305,6 +321,7 @@ class DoorImpl final : public Door, public DoorView {
   std::shared_ptr<Sentinel> sentinel_;
   std::atomic<size_t> connections_max_;
   std::atomic<size_t> connections_ = 0;
+  std::atomic<Micros> idle_timeout_ = Micros(0);
   std::atomic<uint64_t> next_id_;
   env::Task on_last_closed_;  // read once, after finishing_ was set
   std::atomic<bool> finishing_ = false;

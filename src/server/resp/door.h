@@ -37,6 +37,7 @@ struct DoorOptions {
   // The id of the first connection. 0: it follows from `nodes.self`, so that ids are unique in the cluster.
   uint64_t first_client_id = 0;
   bool hides_cluster = false;  // CLUSTER fails, as on a Redis without cluster support
+  Micros idle_timeout{0};      // see IdleClients
 };
 
 class Door {
@@ -54,6 +55,9 @@ class Door {
   virtual DoorStats stats() const = 0;
   virtual size_t connections_max() const = 0;
   virtual void set_connections_max(size_t count) = 0;
+  // Any thread.
+  virtual Micros idle_timeout() const = 0;
+  virtual void set_idle_timeout(Micros timeout) = 0;
   // Passes on a message that another node has sent. Call it on the loop with this place in `services`. An error: the
   // message is malformed.
   virtual Status receive(size_t loop, std::string_view message) = 0;

@@ -5,6 +5,12 @@
 
 namespace flux::server::resp {
 
+void RecentRate::measure(MonoTime now, uint64_t count) {
+  const Micros time = now - std::exchange(next_, now + kWindow) + kWindow;
+  per_second_ = (count - std::exchange(count_, count)) * 1'000'000 / static_cast<uint64_t>(time.count());
+  valid_until_ = now + 3 * kWindow;
+}
+
 void StatsOrigin::set(DoorStats now) {
   const std::lock_guard lock(mutex_);
   origin_ = std::move(now);

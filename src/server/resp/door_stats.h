@@ -1,9 +1,11 @@
 // The counts of a RESP door, summed over all its loops.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <mutex>
 
+#include "base/counter.h"
 #include "server/resp/pubsub/pubsub.h"
 #include "server/resp/usage.h"
 
@@ -20,6 +22,26 @@ struct DoorStats {
   PubSubStats pubsub;
   UsageTotals usage = {};
   uint64_t blocked_clients = 0;
+};
+
+// How fast a counter has risen lately. One thread notes it, and any thread reads.
+class RecentRate {
+ public:
+  // Call it whenever the counter is about to rise.
+  void note(MonoTime now, const Counter& counter) {
+    if (now >= next_) [[unlikely]]
+      measure(now, counter.value());
+  }
+  uint64_t per_second(MonoTime now) const { return now < valid_until_.load() ? per_second_.load() : 0; }
+
+ private:
+  static constexpr Micros kWindow = Millis(500);
+  void measure(MonoTime now, uint64_t count);
+
+  MonoTime next_;
+  uint64_t count_ = 0;  // at next_ - kWindow
+  std::atomic<uint64_t> per_second_ = 0;
+  std::atomic<MonoTime> valid_until_ = MonoTime();
 };
 
 // CONFIG RESETSTAT. Metrics must never go back, so the counters go on, and INFO subtracts what they were.

@@ -115,6 +115,7 @@ void Session::detach() {
 size_t Session::on_data(env::Stream&, std::string_view data) {
   const SessionPtr self(this);
   info_.last_request = context_.loop.now();
+  context_.stats.command_rate.note(info_.last_request, context_.stats.commands);
   principal_.set_certified_name(replies_.stream().peer_name());
   if (backlog_.empty()) {
     const size_t consumed = take_requests(data, SIZE_MAX);

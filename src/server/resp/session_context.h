@@ -19,6 +19,7 @@
 #include "server/read_level.h"
 #include "server/resp/door_stats.h"
 #include "server/resp/operators/controls.h"
+#include "server/resp/pipeline/large_values.h"
 #include "server/resp/pubsub/pubsub.h"
 #include "server/resp/pubsub/relayed_channels.h"
 #include "server/resp/pubsub/subscriptions.h"
@@ -55,6 +56,7 @@ struct ClientInfo {
   int protocol = 2;
   bool is_monitor = false;
   bool is_blocked = false;
+  bool waits_for_node = false;      // it has open requests, and has read all replies so far
   bool is_of_sentinel = false;      // it came to --listen-sentinel
   bool takes_redirections = false;  // CLIENT CAPA
   std::string tracking_flags;       // as in CLIENT LIST
@@ -91,6 +93,7 @@ struct LoopStats {
   Counter waits_begun;
   Counter waits_ended;
   Usage usage;
+  RecentRate command_rate;
 };
 
 // The interface of the door for its sessions: covers all loops.
@@ -99,6 +102,7 @@ class DoorView {
   virtual ~DoorView() = default;
   // The counts may lag slightly behind. Any thread.
   virtual DoorStats stats() const = 0;
+  virtual uint64_t commands_per_second(MonoTime /*now*/) const { return 0; }
   // Calls `visit` for each session on the session's own loop, one loop after the other. Then `done` runs on `home`.
   using Visit = std::function<void(Session&)>;
   virtual void visit_sessions(env::Loop& home, Visit visit, env::Task done) = 0;
@@ -147,6 +151,7 @@ struct SessionContext {
   std::function<void(Session&)> on_user = [](Session&) {};
   bool hides_cluster = false;  // see DoorOptions
   std::optional<api::TrafficGate> traffic = {};
+  LargeValues large_values = {};
 };
 
 // Nodes of cluster version 2 take notify-keyspace-events from a broadcast. Not in a gateway.

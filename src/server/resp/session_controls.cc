@@ -25,6 +25,7 @@ ClientInfo Session::describe() const {
   if (transaction_ != nullptr) info.watched = transaction_->watched().size();
   info.pending = replies_.size();
   info.unsent_bytes = replies_.has_stream() ? replies_.stream().unsent_bytes() : 0;
+  info.waits_for_node = info.unsent_bytes == 0 && (info.pending != 0 || is_held_back());
   if (subscriptions_ != nullptr) {
     for (const SubscriptionKind kind : kSubscriptionKinds) {
       info.subscriptions[static_cast<size_t>(kind)] = subscriptions_->count(kind);

@@ -97,6 +97,9 @@ void info_memory(Info& info) {
     info.line("mem_fragmentation_ratio",
               fmt::format("{:.2f}", static_cast<double>(resident) / static_cast<double>(used)));
   }
+  const auto system = static_cast<uint64_t>(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  info.line("total_system_memory", system);
+  info.line("total_system_memory_human", human_bytes(system));
   info.line("number_of_cached_scripts", info.context.scripts != nullptr ? info.context.scripts->size() : 0);
   info.line("maxmemory", info.status.memory_max_bytes);
   info.line("maxmemory_human", human_bytes(info.status.memory_max_bytes));
@@ -122,6 +125,7 @@ void info_stats(Info& info) {
   const DoorStats stats = info.counted();
   info.line("total_connections_received", stats.connections_accepted);
   info.line("total_commands_processed", stats.commands);
+  info.line("instantaneous_ops_per_sec", info.context.door.commands_per_second(info.context.loop.now()));
   info.line("rejected_connections", stats.connections_refused);
   info.line("total_net_input_bytes", stats.usage.input_bytes);
   info.line("total_net_output_bytes", stats.usage.output_bytes);

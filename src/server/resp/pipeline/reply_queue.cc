@@ -36,13 +36,23 @@ void ReplyQueue::write_in_pieces(uint64_t number, const api::ReadReply& answer) 
   slot.bytes.clear();
   if (closed_ || slot.is_muted) return;
   slot.is_in_pieces = true;
-  auto reply = std::make_unique<PiecewiseReply>(slot.protocol, answer, slot.read_format, slot.extra);
+  auto held = context_.large_values.hold(answer, context_.waiting_bytes);
+  api::ReadReply kept = answer;
+  api::Item item;
+  if (held != nullptr) {
+    item = answer.items.front();
+    item.value = held->item.value;
+    kept.items = {&item, 1};
+    kept.shared = held->memory;
+    held_bytes_ += item.value.size();
+  }
+  auto reply = std::make_unique<PiecewiseReply>(slot.protocol, kept, slot.read_format, slot.extra);
   queued_bytes_ += reply->bytes();
-  in_pieces_.emplace(number, std::move(reply));
+  in_pieces_.emplace(number, InPieces{std::move(held), std::move(reply)});
 }
 
 bool ReplyQueue::write_piece() {
-  PiecewiseReply& reply = *in_pieces_.at(first_);
+  PiecewiseReply& reply = *in_pieces_.at(first_).reply;
   is_writing_in_pieces_ = false;
   if (!closed_) {
     std::string& out = stream_->outbox();
@@ -52,6 +62,7 @@ bool ReplyQueue::write_piece() {
   }
   if (is_writing_in_pieces_) return false;
   queued_bytes_ -= reply.bytes();
+  if (in_pieces_.at(first_).held != nullptr) held_bytes_ -= reply.bytes();
   in_pieces_.erase(first_);
   return true;
 }

@@ -177,10 +177,16 @@ class ReplyQueue {
     return number == first_ ? stream_->unsent_bytes() <= unsent_bytes_max() : !is_full();
   }
   // Counts them in SessionContext::waiting_bytes, with so many bytes of requests.
-  void count_waiting(size_t request_bytes) { waiting_bytes_.set(closed_ ? 0 : unread_bytes() + request_bytes); }
+  void count_waiting(size_t request_bytes) {
+    waiting_bytes_.set(closed_ ? 0 : unread_bytes() - held_bytes_ + request_bytes);
+  }
   bool is_budget_exceeded() const { return waiting_bytes_.is_budget_exceeded(); }
 
  private:
+  struct InPieces {
+    std::shared_ptr<const LargeValues::Held> held;  // may be null
+    std::unique_ptr<PiecewiseReply> reply;
+  };
   size_t unsent_bytes_max() const { return is_budget_exceeded() ? kUnsentBytesMin : kUnsentBytesMax; }
   // Returns whether the first reply is complete.
   bool write_piece();
@@ -193,16 +199,17 @@ class ReplyQueue {
   std::unique_ptr<env::Stream> stream_;
   bool closed_ = false;
   std::deque<ReplySlot> slots_;
-  uint64_t first_ = 0;                                             // the number of slots_.front()
-  std::map<uint64_t, std::string> pushes_;                         // by the slot whose reply they follow
-  std::map<uint64_t, std::unique_ptr<PiecewiseReply>> in_pieces_;  // by slot
-  uint64_t answered_ = 0;                                          // see has_turn()
-  std::map<uint64_t, std::pair<Turn, AtClose>> turns_;             // by slot
+  uint64_t first_ = 0;                                  // the number of slots_.front()
+  std::map<uint64_t, std::string> pushes_;              // by the slot whose reply they follow
+  std::map<uint64_t, InPieces> in_pieces_;              // by slot
+  uint64_t answered_ = 0;                               // see has_turn()
+  std::map<uint64_t, std::pair<Turn, AtClose>> turns_;  // by slot
   bool is_turn_posted_ = false;
   std::map<uint64_t, access::AuditLine> audits_;  // by slot
   env::TimerId flush_timer_;
   bool is_writing_in_pieces_ = false;
   size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies
+  size_t held_bytes_ = 0;    // those among them that LargeValues counts
   ByteShare waiting_bytes_;
 };
 
