@@ -31,9 +31,10 @@
 
 #ifdef FLUX_JEMALLOC
 // Read by jemalloc. By default it returns blocks of 8 MiB and more to the system at once. Every copy of a large value
-// would then touch new pages, which takes ten times as long as the copy. And without a thread of its own, it returns
-// unused memory to the system during requests.
-const char* malloc_conf = "oversize_threshold:0,background_thread:true";
+// would then touch new pages, which takes ten times as long as the copy. Blocks of 48 MiB and more are seldom used
+// again, and keeping them would nearly double the peak. Without a thread of its own, jemalloc returns unused memory to
+// the system during requests.
+const char* malloc_conf = "oversize_threshold:50331648,background_thread:true";
 #endif
 
 namespace flux::main {
