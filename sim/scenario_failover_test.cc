@@ -398,7 +398,6 @@ TEST(Failover, a_group_that_has_lost_a_change_of_shards_completes_a_move) {
   }
 }
 
-// The primary does not sync its log, and loses writes with its power. Its new entries have the same indexes.
 // The standby has all entries of the groups with data, and lacks the newest ones of the controller.
 TEST(Failover, a_controller_that_has_lost_a_keyspace_or_a_split_overtakes_the_groups) {
   const testing::ExpectProbe reached("a recovery finds groups that are ahead of the controller");
@@ -427,7 +426,9 @@ TEST(Failover, a_controller_that_has_lost_a_keyspace_or_a_split_overtakes_the_gr
     }
     sites.lose_first_site();
     sites.network().set_tap(nullptr);
-    ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+    const Result<backup::RecoveryReport> report = sites.fail_over({1}, Loss::kAccepted);
+    ASSERT_EQ(outcome(report), "serves");
+    EXPECT_TRUE(report->has_lost_keyspaces);
     old_keys.expect_all(1);
     ASSERT_EQ(sites.cluster_state(1)->config->keyspace("new"), nullptr);
 
@@ -456,6 +457,7 @@ TEST(Failover, a_controller_that_has_lost_the_end_of_a_keyspace_leaves_the_clust
   EXPECT_EQ(sites.fail_over({1}, Loss::kAccepted).status().code(), ErrorCode::kDataLoss);
 }
 
+// The primary does not sync its log, and loses writes with its power. Its new entries have the same indexes.
 TEST(Failover, P15_unsynced_primary_restarts_behind_its_standby) {
   for (const ReplicationMode mode : {kAsync, kSemi}) {
     SCOPED_TRACE(to_string(mode));

@@ -332,7 +332,9 @@ TEST(Recovery, a_group_without_a_survivor_must_be_dropped) {
     nodes.crash(lost);
     EXPECT_THAT(outcome(recover(nodes, keep)), HasSubstr("add --drop-group 1"));
     EXPECT_FALSE(nodes.fs(keep[0]).exists("/data/recovery").value());
-    ASSERT_EQ(outcome(recover(nodes, keep, {kOne})), "serves");
+    const Result<backup::RecoveryReport> report = recover(nodes, keep, {kOne});
+    ASSERT_EQ(outcome(report), "serves");
+    EXPECT_EQ(report->groups.size(), groups + 1) << "the empty heir of the shards has kept nothing";
     const size_t left = count_keys(nodes, keep[0]);
     EXPECT_TRUE(groups == 1 ? left == 0 : left > 0 && left < kKeys) << left;
     write_keys(nodes);

@@ -321,6 +321,12 @@ RecoveryReport Recovery::report() const {
   for (const api::Timeline& timeline : state_.upkeep.timelines) {
     if (timeline.id != fence_.id) continue;
     for (const api::Fork& fork : timeline.forks) report.groups[fork.group] = {.kind = Kind::kForked, .fork = fork};
+    // The recovery has made these itself, perhaps with the number of a group whose creation it has lost.
+    if (const auto kept = state_.kept_configs.find(timeline.id); kept != state_.kept_configs.end()) {
+      for (const auto& [id, group] : state_.config().groups) {
+        if (group.born > kept->second) report.groups.erase(id);
+      }
+    }
     for (const GroupId id : timeline.dropped) report.groups[id] = {.kind = Kind::kDropped, .fork = {}};
   }
   for (const auto& [id, plan] : state_.plans) {
@@ -397,6 +403,7 @@ Result<RecoveryReport> Recovery::carry_out() {
   RecoveryReport after = report();
   after.nodes.insert(before.nodes.begin(), before.nodes.end());
   after.lost = before.lost;
+  after.has_lost_keyspaces = loses_keyspaces_;
   return after;
 }
 
@@ -510,7 +517,11 @@ Status Recovery::finish() {
   }
   std::map<GroupId, ConfigNum> ahead;
   for (const auto& [id, leader] : leaders) {
-    if (command.timeline.dropped.empty() && node::can_be_overtaken(state_, id, *leader)) ahead[id] = leader->config_num;
+    if (!command.timeline.dropped.empty() || !node::can_be_overtaken(state_, id, *leader)) continue;
+    // The group will erase such keys, although it has lost none of its log.
+    const bool loses_keys = node::serves_unknown_keyspace(state_, *leader);
+    if (!loses_keys || options_.accepts_loss) ahead[id] = leader->config_num;
+    loses_keyspaces_ = loses_keyspaces_ || loses_keys;
   }
   for (const auto& [id, num] : ahead) leaders.erase(id);
   if (tears.empty()) tears = node::find_tears(state_, leaders, forked, options_.promotes);

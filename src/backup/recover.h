@@ -52,6 +52,7 @@ struct RecoveryReport {
   ctrl::PlanId plan;                               // after the end: it copies groups to survivors; 0: none is under way
   ReplicationMode mode = ReplicationMode::kAsync;  // after the end
   bool has_standbys = false;                       // likewise
+  bool has_lost_keyspaces = false;                 // group 0 has lost their creation, so all groups erase their keys
 };
 
 class Recovery {
@@ -108,6 +109,7 @@ class Recovery {
   std::vector<node::NodeSurvey> surveys_;
   ctrl::State state_;  // of the survivor that has applied the most
   node::Fence fence_;
+  bool loses_keyspaces_ = false;
   bool was_torn_ = false;  // at the last survey
 };
 

@@ -130,6 +130,11 @@ void print_failover_preview(const backup::RecoveryReport& report, size_t promote
 void print_failback_steps(const backup::RecoveryReport& report) {
   fmt::print("\nThe cluster serves on timeline {:016x}, in the mode {}{}.\n", report.timeline.value(),
              to_string(report.mode), report.has_standbys ? "" : ": it has no standby");
+  if (report.has_lost_keyspaces) {
+    fmt::print(
+        "Group 0 has lost the creation of a keyspace or database, so its keys are gone from all groups, whatever "
+        "their verdicts.\n");
+  }
   if (may_lose_writes(report)) {
     fmt::print(
         "To list the lost writes, keep the data directories of the old primary:\n"

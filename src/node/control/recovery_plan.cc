@@ -97,6 +97,14 @@ std::vector<api::KeyRange> joined(std::vector<api::KeyRange> ranges) {
   return all;
 }
 
+// `info` describes a shard.
+bool is_in_known_keyspace(const ctrl::State& state, const auto& info) {
+  return std::ranges::any_of(state.config().keyspaces, [&](const auto& each) {
+    const api::KeyRange range = api::keyspace_range(each.second.ref());
+    return (info.end.empty() || range.start < info.end) && (range.end.empty() || info.start < range.end);
+  });
+}
+
 // Each of these returns why the group or the move is torn; empty if it is not.
 std::string tear_of_group(const ctrl::State& state, GroupId id, const ReplicaSurvey& leader) {
   const ctrl::GroupProgress& progress = state.progress_of(id);
@@ -277,9 +285,8 @@ bool can_be_overtaken(const ctrl::State& state, GroupId id, const ReplicaSurvey&
   for (const auto& [plan_id, plan] : state.plans) {
     if (plan.active() && std::ranges::any_of(plan.steps, hands_over)) return false;
   }
-  std::vector<api::KeyRange> expected, known, served;
+  std::vector<api::KeyRange> expected, served;
   for (const auto& [keyspace_id, keyspace] : state.config().keyspaces) {
-    known.push_back(api::keyspace_range(keyspace.ref()));
     for (size_t at = 0; at < keyspace.shards.size(); ++at) {
       if (keyspace.shards[at].group == id) expected.push_back(keyspace.encoded_range(at));
     }
@@ -287,12 +294,15 @@ bool can_be_overtaken(const ctrl::State& state, GroupId id, const ReplicaSurvey&
   for (const auto& [shard, info] : leader.shards) {
     if (info.state == ShardState::kStaged || info.state == ShardState::kErasing) continue;
     if (info.state != ShardState::kServing) return false;
-    const auto overlaps = [&](const api::KeyRange& range) {
-      return (info.end.empty() || range.start < info.end) && (range.end.empty() || info.start < range.end);
-    };
-    if (std::ranges::any_of(known, overlaps)) served.push_back({info.start, info.end});
+    if (is_in_known_keyspace(state, info)) served.push_back({info.start, info.end});
   }
   return joined(std::move(served)) == joined(std::move(expected));
+}
+
+bool serves_unknown_keyspace(const ctrl::State& state, const ReplicaSurvey& leader) {
+  return std::ranges::any_of(leader.shards, [&](const auto& each) {
+    return each.second.state == ShardState::kServing && !is_in_known_keyspace(state, each.second);
+  });
 }
 
 std::vector<std::string> find_tears(const ctrl::State& state, const std::map<GroupId, const ReplicaSurvey*>& leaders,

@@ -37,6 +37,7 @@ bool has_open_fence(std::span<const NodeSurvey> surveys);
 // controller expects of it, beside keyspaces that the controller does not know. Such a group is not torn if the
 // recovery is a ctrl::RecoverBehindGroups.
 bool can_be_overtaken(const ctrl::State& state, GroupId id, const ReplicaSurvey& leader);
+bool serves_unknown_keyspace(const ctrl::State& state, const ReplicaSurvey& leader);
 
 // Describes each way in which the groups' shards contradict each other or the controller. `leaders` has every living
 // group that is neither dropped nor overtaken. `forked` are the groups that may have lost committed entries. In a
