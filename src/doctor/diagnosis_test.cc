@@ -168,6 +168,14 @@ TEST_F(DiagnosisTest, standbys_are_copies_but_no_votes) {
   EXPECT_EQ(first().command, "fluxctl --endpoints n2:1,n3:1 promote n3 --force");
 }
 
+TEST_F(DiagnosisTest, nothing_is_promised_during_a_switchover) {
+  add(api::NodeRole::kStandby);
+  facts.cluster.plans = {{.id = 1, .kind = "promote", .state = "running"}};
+  EXPECT_THAT(summary(), HasSubstr("until their switchover has ended"));
+  facts.cluster.plans.front().state = "done";
+  EXPECT_THAT(summary(), HasSubstr("survives the loss of any one node"));
+}
+
 TEST_F(DiagnosisTest, the_mode_full_needs_every_standby) {
   add(api::NodeRole::kStandby);
   add(api::NodeRole::kStandby);

@@ -36,6 +36,12 @@ bool survives_any_site(const Facts& facts, SiteOf site_of) {
 }
 
 std::string what_it_survives(const Facts& facts) {
+  // Each group exchanges its members at a moment of its own, and the controller hears of that later.
+  const auto switches_over = [](const api::PlanView& plan) {
+    return plan.kind == "promote" && plan.state != "done" && plan.state != "cancelled" && plan.state != "failed";
+  };
+  if (std::ranges::any_of(facts.cluster.plans, switches_over))
+    return "but needs its voters and standbys until their switchover has ended";
   const int64_t spare = spare_nodes(facts, {});
   if (spare > 0) {
     if (survives_any_site(facts, [](const api::Site& site) { return site.region; })) {
