@@ -133,11 +133,12 @@ TEST_F(UsersTest, acl_changes_and_shows_users) {
 
 // These are the users of a node that has not heard from the controller yet.
 struct NoUsersYet final : api::UserSource {
+  bool joins = true;
   uint64_t version() const override { return 0; }
-  bool is_joining() const override { return true; }
+  bool is_joining() const override { return joins; }
   std::shared_ptr<const api::Users> users() const override {
     api::Users closed;
-    closed.records[std::string(api::kDefaultUser)].rules = api::kClosedRules;
+    if (joins) closed.records[std::string(api::kDefaultUser)].rules = api::kClosedRules;
     return std::make_shared<const api::Users>(std::move(closed));
   }
 };
@@ -162,6 +163,11 @@ TEST_F(UsersTest, a_leader_that_knows_no_users_yet_lets_a_script_come_again) {
   api::CommandResult result;
   const Status status = make_script_engine(&closed)->run({.user = api::kDefaultUser, .bytes = bytes}, store, result);
   EXPECT_EQ(status.code(), ErrorCode::kUnavailable);
+  NoUsersYet unsaved;
+  unsaved.joins = false;
+  access::Access open(unsaved, hashing);
+  EXPECT_EQ(make_script_engine(&open)->run({.user = "ann", .bytes = bytes}, store, result).code(),
+            ErrorCode::kUnavailable);
 }
 
 }  // namespace

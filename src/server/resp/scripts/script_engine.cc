@@ -266,10 +266,12 @@ class LuaEngine final : public api::ScriptEngine {
     const Result<AskedScript> request = read_script(script);
     if (!request.ok() || request->text.size() > kScriptBytesMax) return invalid_argument("the script is malformed");
     const access::UserTable* const users = newest_users();
-    // A node that has just joined lets in nobody. The script would take that for the answers of its commands.
-    if (users != nullptr && users->revision() == 0 && !users->find(api::kDefaultUser)->rules().on) {
+    // A node that has just joined lets in nobody. The script would take that for the answers of its commands. A node
+    // whose disk had no room for the users starts without them.
+    if (users != nullptr && users->revision() == 0 &&
+        (!users->find(api::kDefaultUser)->rules().on || users->find(script.user) == nullptr)) {
       FLUX_PROBE("a script meets a leader that knows no users");
-      return {ErrorCode::kUnavailable, "the leader has just joined the cluster, and does not know its users yet"};
+      return {ErrorCode::kUnavailable, "the leader has just started, and does not know the users yet"};
     }
     const access::AccountPtr account = users != nullptr ? users->find(script.user) : access::open_account();
     if (account == nullptr) return {ErrorCode::kPermissionDenied, "the leader does not know the user of the script"};
