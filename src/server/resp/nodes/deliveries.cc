@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/planted.h"
+#include "base/probe.h"
 #include "server/resp/session_context.h"
 
 namespace flux::server::resp {
@@ -70,6 +71,11 @@ Deliveries::Sent Deliveries::publish(Message message, Version commit, bool count
   return sent;
 }
 
+void Deliveries::await_room(env::Task task) {
+  FLUX_PROBE("a message waits until earlier ones have reached the other nodes");
+  awaiting_room_.push_back(std::move(task));
+}
+
 void Deliveries::count_arrivals() {
   if (sent_bytes_ == arrived_bytes_ || std::exchange(is_counting_, true)) return;
   arrivals_.await([this, bytes = sent_bytes_] {
@@ -85,7 +91,7 @@ void Deliveries::count_arrivals() {
 }
 
 void Deliveries::end_program(uint64_t program) {
-  arrivals_.await([this, program] { server_.commit_order.end_program(program); });
+  with_room([this, program] { arrivals_.await([this, program] { server_.commit_order.end_program(program); }); });
 }
 
 }  // namespace flux::server::resp

@@ -24,10 +24,12 @@ class Deliveries {
   };
   // With `commit`, the message takes its place in the CommitOrder. `counts_all`: also the subscribers of other nodes.
   Sent publish(Message message, Version commit, bool counts_all);
-  // A client's next message must wait while many bytes are on their way to other nodes, or a link would drop it.
-  bool has_room() const { return awaiting_room_.empty() && is_below_limit(); }
-  // `publishes` runs in a later turn, in the order of these calls.
-  void await_room(env::Task publishes) { awaiting_room_.push_back(std::move(publishes)); }
+  // A message must wait while many bytes are on their way to other nodes, or a link would drop it.
+  // `task` publishes, or must follow earlier messages. It runs now if there is room, and in the order of these calls.
+  template <typename Task>
+  void with_room(Task task) {
+    has_room() ? task() : await_room(std::move(task));
+  }
   // These call `done` when the messages so far cannot be passed any more: those without a commit, and those with one. A
   // node that is late is not waited for.
   void await_arrival(env::Task done) { arrivals_.await(std::move(done)); }
@@ -38,6 +40,8 @@ class Deliveries {
 
  private:
   Confirmations::Ask asking(DoorRequest kind);
+  bool has_room() const { return awaiting_room_.empty() && is_below_limit(); }
+  void await_room(env::Task task);
   bool is_below_limit() const { return sent_bytes_ - arrived_bytes_ < waiting_budget(16_MiB); }
   void count_arrivals();
 

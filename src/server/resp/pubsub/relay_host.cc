@@ -176,9 +176,15 @@ class DoorRelayHost final : public RelayHost {
   void publish(const Command& command, const RelayRequest& request, RelayDone done) {
     Result<Message> message = message_of(command, request.words);
     if (!message.ok()) return done(message.status());
+    context_.lock()->deliveries->with_room(lifetime_.guard(
+        [this, message = *std::move(message), commit = Version(request.subscriber), done = std::move(done)]() mutable {
+          publish_now(std::move(message), commit, std::move(done));
+        }));
+  }
+
+  void publish_now(Message message, Version commit, RelayDone done) {
     const std::shared_ptr<SessionContext> context = context_.lock();
-    const Version commit(request.subscriber);
-    const Deliveries::Sent sent = context->deliveries->publish(*std::move(message), commit, true);
+    const Deliveries::Sent sent = context->deliveries->publish(std::move(message), commit, true);
     env::Task answer = lifetime_.guard(
         [count = std::to_string(sent.receivers), done = std::move(done)]() mutable { done(std::string_view(count)); });
     // A publisher who is subscribed gets the message before the reply, as in Redis. Of a program, only the end waits:
@@ -191,8 +197,11 @@ class DoorRelayHost final : public RelayHost {
     if (user.account() == nullptr) return done(Status(ErrorCode::kUnauthenticated, "log in first"));
     const std::shared_ptr<SessionContext> context = context_.lock();
     if (const auto ended = programs_.extract(request.subscriber)) context->deliveries->end_program(ended.mapped());
-    if (request.words.back() != "open")
-      return context->deliveries->await_delivery([done = later(std::move(done))]() mutable { done({}); });
+    if (request.words.back() != "open") {
+      return context->deliveries->with_room([&all = *context->deliveries, done = later(std::move(done))]() mutable {
+        all.await_delivery([done = std::move(done)]() mutable { done({}); });
+      });
+    }
     if (programs_.size() >= kRelayedProgramsMax)
       context->deliveries->end_program(programs_.extract(programs_.begin()).mapped());
     programs_.emplace(request.subscriber, context->deliveries->open_program());

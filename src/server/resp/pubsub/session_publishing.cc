@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/probe.h"
 #include "base/text.h"
 #include "server/resp/nodes/deliveries.h"
 #include "server/resp/session.h"
@@ -13,8 +12,8 @@ namespace {
 
 using Counted = absl::AnyInvocable<void(Result<int64_t>)>;
 
-// `done` may run inside the call.
-void send_message(Session& session, Message message, Version commit, Counted done) {
+// `done` may run inside the call. REQUIRES: the message has got room.
+void send_now(Session& session, Message message, Version commit, Counted done) {
   SessionContext& context = session.context();
   const bool counts_all = covers_cluster(session);
   if (RelayLink* const relay = relay_of(session)) {
@@ -32,6 +31,14 @@ void send_message(Session& session, Message message, Version commit, Counted don
   env::Task answer = [count, done = std::move(done)]() mutable { done(count); };
   commit == Version() ? context.deliveries->await_arrival(std::move(answer))
                       : context.deliveries->await_delivery(std::move(answer));
+}
+
+void send_message(Session& session, Message message, Version commit, Counted done) {
+  if (relay_of(session) != nullptr) return send_now(session, std::move(message), commit, std::move(done));
+  session.context().deliveries->with_room(
+      [held = SessionPtr(&session), message = std::move(message), commit, done = std::move(done)]() mutable {
+        send_now(*held, std::move(message), commit, std::move(done));
+      });
 }
 
 // While messages of the connection's programs are under way, its later ones must take their place behind them.
@@ -60,7 +67,7 @@ void publish_now(PendingReply pending, Message message) {
   }
   // A subscriber at a gateway gets its next own message after this reply.
   if (relay_of(session) == nullptr || !session.is_subscriber()) let_later_slots_go_on(session, slot);
-  send_message(session, std::move(message), Version(), std::move(answer));
+  send_now(session, std::move(message), Version(), std::move(answer));
 }
 
 }  // namespace
@@ -71,9 +78,8 @@ void write_count(Reply& reply, const Result<int64_t>& count) {
 
 void publish_message(PendingReply pending, Message message) {
   Deliveries* const deliveries = pending->context().deliveries;
-  if (deliveries == nullptr || deliveries->has_room()) return publish_now(std::move(pending), std::move(message));
-  FLUX_PROBE("a message waits until earlier ones have reached the other nodes");
-  deliveries->await_room([pending = std::move(pending), message = std::move(message)]() mutable {
+  if (deliveries == nullptr) return publish_now(std::move(pending), std::move(message));
+  deliveries->with_room([pending = std::move(pending), message = std::move(message)]() mutable {
     publish_now(std::move(pending), std::move(message));
   });
 }
