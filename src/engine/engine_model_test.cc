@@ -259,6 +259,9 @@ TEST(SavePoint, costs_memory_only_for_the_keys_that_change) {
   put_each(1, 'a');
   const uint64_t before = engine->memory_used();
   std::unique_ptr<SnapshotSource> source = engine->snapshot_to_save(kept);
+  Batch erasing;
+  erasing.erase_range(Family::kData, "8", "9");
+  ASSERT_TRUE(engine->write(std::move(erasing)).ok());
   put_each(50, 'b');
   EXPECT_GT(kept->bytes(), kKeys / 50 * 200U);
   EXPECT_LT(engine->memory_used() + kept->bytes(), before + before / 20);

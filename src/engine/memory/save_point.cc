@@ -36,21 +36,20 @@ class SavePoint::Pass final : public Iterator {
  private:
   void settle() {
     while (!valid()) {
-      records_.clear(), place_ = 0, stretch_ = {};
-      if (!point_.take_next(family_, stretch_)) return;
+      records_.clear(), place_ = 0, stretch_ = {}, old_values_.clear();
+      if (!point_.take_next(family_, stretch_, old_values_)) return;
       load_records();
     }
   }
 
   void load_records() {
-    const auto& old_values = stretch_.old_values;
     if (stretch_.leaf) records_ = stretch_.leaf->records();
     std::erase_if(records_, [&](const Leaf::Record& record) {
       const auto key_of = [](const auto& each) { return std::string_view(each.first); };
       return !is_within(record.key, stretch_.low, stretch_.high) ||
-             std::ranges::binary_search(old_values, record.key, {}, key_of);
+             std::ranges::binary_search(old_values_, record.key, {}, key_of);
     });
-    for (const auto& [key, value] : old_values) {
+    for (const auto& [key, value] : old_values_) {
       if (value) records_.push_back({key, *value});
     }
     std::ranges::sort(records_, {}, &Leaf::Record::key);
@@ -59,7 +58,8 @@ class SavePoint::Pass final : public Iterator {
   SavePoint& point_;
   const Family family_;
   Stretch stretch_;
-  std::vector<Leaf::Record> records_;  // ascending; they point into stretch_
+  OldValues old_values_;
+  std::vector<Leaf::Record> records_;  // ascending; they point into those two
   size_t place_ = 0;
 };
 
@@ -109,25 +109,33 @@ void SavePoint::keep_range(Family family, std::string_view low, std::string_view
     if (!is_within(walk.record().key, low, high)) return;
     if (records_left-- == 0 || (bytes += walk.record().value.size()) > 4_MiB) {
       FLUX_PROBE("a long range is erased while a snapshot is saved");
-      own.frozen = tables_[static_cast<size_t>(family)].root();
-      return;
+      return keep_leaves(family, std::string(walk.record().key), high);
     }
     keep(family, walk.record().key);
   }
 }
 
-void SavePoint::freeze() {
-  for (size_t i = 0; i < kFamilyCount; ++i) {
-    if (!families_[i].frozen && families_[i].unread_from) families_[i].frozen = tables_[i].root();
-  }
+void SavePoint::keep_leaves(Family family, std::string low, std::string_view high) {
+  OfFamily& own = families_[static_cast<size_t>(family)];
+  do {
+    Stretch stretch = stretch_from(family, std::move(low));
+    if (!high.empty() && is_within(high, {}, stretch.high)) stretch.high = high;
+    low = stretch.high;
+    if (own.erased_at(stretch.low) == nullptr) own.erased.emplace(std::string(stretch.low), std::move(stretch));
+  } while (!low.empty() && is_within(low, {}, high));
 }
 
-bool SavePoint::take_next(Family family, Stretch& stretch) {
-  OfFamily& own = families_[static_cast<size_t>(family)];
-  Cow<Root> read_through;  // is freed without the mutex
-  const std::lock_guard lock(mutex_);
-  if (!own.unread_from) return false;
-  stretch.low = *own.unread_from;
+const SavePoint::Stretch* SavePoint::OfFamily::erased_at(std::string_view key) const {
+  const auto after = erased.upper_bound(key);
+  if (after == erased.begin()) return nullptr;
+  const Stretch& before = std::prev(after)->second;
+  return is_within(key, before.low, before.high) ? &before : nullptr;
+}
+
+SavePoint::Stretch SavePoint::stretch_from(Family family, std::string low) const {
+  const OfFamily& own = families_[static_cast<size_t>(family)];
+  if (const Stretch* const erased = own.erased_at(low)) return {std::move(low), erased->high, erased->leaf};
+  Stretch stretch{.low = std::move(low), .high = {}, .leaf = {}};
   const Root& root = root_of(family);
   const uint32_t first = bucket_number(stretch.low);
   uint32_t number = first;
@@ -139,16 +147,36 @@ bool SavePoint::take_next(Family family, Stretch& stretch) {
     stretch.leaf = bucket.leaf(i);
     stretch.high = i + 1 < bucket.size() ? std::string(bucket.low(i + 1)) : first_key_of_bucket(number + 1);
   }
+  const auto next = own.erased.upper_bound(stretch.low);
+  if (next != own.erased.end() && is_within(next->first, {}, stretch.high)) stretch.high = next->first;
+  return stretch;
+}
+
+void SavePoint::freeze() {
+  for (size_t i = 0; i < kFamilyCount; ++i) {
+    if (!families_[i].frozen && families_[i].unread_from) families_[i].frozen = tables_[i].root();
+  }
+}
+
+bool SavePoint::take_next(Family family, Stretch& stretch, OldValues& old_values) {
+  OfFamily& own = families_[static_cast<size_t>(family)];
+  Cow<Root> read_through;  // is freed without the mutex
+  const std::lock_guard lock(mutex_);
+  if (!own.unread_from) return false;
+  stretch = stretch_from(family, *own.unread_from);
   auto end = own.old_values.begin();
   for (; end != own.old_values.end() && is_within(end->first, {}, stretch.high); ++end) {
-    if (stretch.old_values.size() == portion(kOldValuesAtOnce, 4)) {
+    if (old_values.size() == portion(kOldValuesAtOnce, 4)) {
       stretch.high = end->first;
       break;
     }
     kept_->subtract(bytes_of(end->first, end->second));
-    stretch.old_values.emplace_back(end->first, std::move(end->second));
+    old_values.emplace_back(end->first, std::move(end->second));
   }
   own.old_values.erase(own.old_values.begin(), end);
+  // `stretch` holds the leaf, so it is not freed under the mutex.
+  if (const Stretch* const erased = own.erased_at(stretch.low); erased != nullptr && erased->high == stretch.high)
+    own.erased.erase(own.erased.begin());
   own.unread_from = stretch.high.empty() ? std::nullopt : std::optional(stretch.high);
   if (!own.unread_from) read_through = std::exchange(own.frozen, {});
   return true;

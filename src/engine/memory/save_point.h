@@ -33,7 +33,7 @@ class SavePoint {
   // Hold it from a call of the next three functions until the tables are changed.
   std::unique_lock<std::mutex> lock() { return std::unique_lock(mutex_); }
   void keep(Family family, std::string_view key);
-  // A long range freezes its family.
+  // Of a long range it keeps the leaves.
   void keep_range(Family family, std::string_view low, std::string_view high);
   // From now on the save point shares all leaves, like a Snapshot, and needs the tables no more.
   void freeze();
@@ -46,24 +46,30 @@ class SavePoint {
   class Source;
   class Pass;
   using OldValue = std::optional<std::string>;  // nullopt: the key did not exist
-  struct OfFamily {
-    std::optional<std::string> unread_from = std::string();  // nullopt: the pass has got all keys
-    absl::btree_map<std::string, OldValue, std::less<>> old_values;
-    Cow<Root> frozen;
-    bool watches(std::string_view key) const { return !frozen && unread_from && key >= *unread_from; }
-  };
   // The keys of [low, high): those of the leaf, unless they have an old value.
   struct Stretch {
     std::string low;
     std::string high;  // empty: no bound
     Cow<Leaf> leaf;    // may be null
-    std::vector<std::pair<std::string, OldValue>> old_values;
+  };
+  using OldValues = std::vector<std::pair<std::string, OldValue>>;
+  struct OfFamily {
+    std::optional<std::string> unread_from = std::string();  // nullopt: the pass has got all keys
+    absl::btree_map<std::string, OldValue, std::less<>> old_values;
+    absl::btree_map<std::string, Stretch, std::less<>> erased;  // by `low`; they do not overlap
+    Cow<Root> frozen;
+    const Stretch* erased_at(std::string_view key) const;
+    bool watches(std::string_view key) const {
+      return !frozen && unread_from && key >= *unread_from && erased_at(key) == nullptr;
+    }
   };
 
   static size_t bytes_of(const std::string& key, const OldValue& value);
   const Root& root_of(Family family) const;
+  Stretch stretch_from(Family family, std::string low) const;
+  void keep_leaves(Family family, std::string low, std::string_view high);
   // Returns false at the end of the family.
-  bool take_next(Family family, Stretch& stretch);
+  bool take_next(Family family, Stretch& stretch, OldValues& old_values);
   void drop_all();
 
   const std::vector<Table>& tables_;
