@@ -18,13 +18,16 @@ class ErasingStore final : public api::ScriptStore {
     if (refusal_.ok())
       refusal_ = check_quotas(accounts_, keyspace(), commands, std::bind_front(&ErasingStore::exists, this), drains_);
     has_added_ = has_added_ || !api::erases_only(commands);
-    drains_ = drains_ || (!has_added_ && std::ranges::any_of(commands, takes_away));
     if (lacks_disk_ && !api::erases_only(commands)) {
       refusal_ = {ErrorCode::kNoSpace,
                   "no space left on the disk of the log, except for a reserve: the script would add data, so it has "
                   "written nothing"};
     }
-    return refusal_.ok() ? store_.run(commands) : api::WriteReply{.status = refusal_};
+    if (!refusal_.ok()) return {.status = refusal_};
+    api::WriteReply reply = store_.run(commands);
+    for (size_t i = 0; !has_added_ && i < std::min(commands.size(), reply.results.size()); ++i)
+      drains_ = drains_ || (takes_away(commands[i]) && reply.results[i].applied);
+    return reply;
   }
   bool must_stop() override { return !refusal_.ok() || store_.must_stop(); }
   bool is_out_of_memory() const override { return lacks_disk_ ? admission_.over_memory() : store_.is_out_of_memory(); }

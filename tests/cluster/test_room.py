@@ -14,7 +14,7 @@ from test_memory import resident_most
 from test_one_server import Wire, wait_until_linked
 from test_programs import connect, error_of
 from test_quotas import wait_use
-from test_resp_door import bulk, read
+from test_resp_door import bulk
 
 MIB = 1 << 20
 
@@ -50,26 +50,40 @@ def test_large_writes_displace_no_message():
         assert [heard_until_end(subscriber) == sent for subscriber in subscribers] == [True] * 3
 
 
-def test_many_large_messages_wait_for_the_link():
-    """Together they are too many for the link, while each subscriber has room for its own."""
-    with Cluster(2) as cluster, contextlib.ExitStack() as stack:
-        wait_until_linked(cluster.nodes)
-        channels = [f"c{number}" for number in range(4)]
-        subscribers = [subscribers_at(cluster.nodes[1:], channel)[0] for channel in channels]
-        names = [b"%08d" % number for number in range(16)]
+def publish_at_once(publisher, door, receiver, in_transaction):
+    channels = [f"c{number}" for number in range(4)]
+    subscribers = [subscribers_at([receiver], channel)[0] for channel in channels]
+    names = [b"%08d" % number for number in range(16)]
+    with contextlib.ExitStack() as stack:
         clients = []
         for channel, name in itertools.product(channels, names):
-            clients.append(stack.enter_context(socket.create_connection(("127.0.0.1", cluster.nodes[0].resp), 60)))
-            clients[-1].sendall(bulk("PUBLISH", channel, name + bytes(MIB))[:-1])
+            clients.append(stack.enter_context(socket.create_connection(("127.0.0.1", door.resp), 60)))
+            request = bulk("PUBLISH", channel, name + bytes(MIB))
+            clients[-1].sendall((bulk("MULTI") + request + bulk("EXEC") if in_transaction else request)[:-1])
         # The node finds all requests complete in one turn.
-        cluster.nodes[0].pause()
+        publisher.pause()
         for client in clients:
             client.sendall(b"\n")
-        cluster.nodes[0].resume()
-        assert all(read(client, 4) == b":1\r\n" for client in clients)
-        for channel, subscriber in zip(channels, subscribers):
-            connect(cluster.nodes[0]).publish(channel, "end")
-            assert sorted(heard_until_end(subscriber)) == names
+        publisher.resume()
+        expected = b"+OK\r\n+QUEUED\r\n*1\r\n:1\r\n" if in_transaction else b":1\r\n"
+        assert all(client.makefile("rb").read(len(expected)) == expected for client in clients)
+    for channel, subscriber in zip(channels, subscribers):
+        connect(door).publish(channel, "end")
+        assert sorted(heard_until_end(subscriber)) == names
+        subscriber.unsubscribe()
+        assert subscriber.get_message(timeout=30)["type"] == "unsubscribe"
+    wait_for("no subscribers", lambda: not connect(door).pubsub_channels())
+
+
+def test_many_large_messages_wait_for_the_link():
+    """Together they are too many for the link, while each subscriber has room for its own."""
+    with Cluster(2) as cluster:
+        wait_until_linked(cluster.nodes)
+        # A gateway chooses the first one.
+        publisher, receiver = sorted(cluster.nodes, key=lambda node: str(node.wire))
+        with Gateway(cluster) as gateway:
+            for door, in_transaction in itertools.product((publisher, gateway), (False, True)):
+                publish_at_once(publisher, door, receiver, in_transaction)
 
 
 def test_a_message_may_be_larger_than_an_element():
@@ -140,7 +154,8 @@ def test_a_pipeline_stays_near_a_quota():
             client = connect(cluster.leader())
             for door in (cluster.leader(), cluster.follower(), gateway):
                 cluster.ctl("quota", "set", "default", "--keys", "100", "--bytes", "0")
-                for form in ("SET {0} v", "SET {0} v|GET {0}", "EVAL redis.call('set',KEYS[1],1) 1 {0}"):
+                for form in ("SET {0} v", "SET {0} v|GET {0}", "EVAL redis.call('set',KEYS[1],1) 1 {0}",
+                             "EVAL redis.call('del',ARGV[1]);redis.call('hset',ARGV[1],1,1) 0 {0}"):
                     client.flushall()
                     wait_use(cluster, keys=0, keys_max=100)
                     pipeline = connect(door).pipeline(False)
@@ -154,6 +169,13 @@ def test_a_pipeline_stays_near_a_quota():
                 wait_use(cluster, keys=0, keys_max=0, full=False)
                 for number in range(1000):
                     pipeline.set(number, bytes(20_000))
+                pipeline.execute(False)
+                assert 100 <= client.dbsize() <= 160, (engine, client.dbsize())
+                client.flushall()
+                wait_use(cluster, keys=0, full=False)
+                client.set("source", bytes(20_000))
+                for number in range(1000):
+                    pipeline.copy("source", number)
                 pipeline.execute(False)
                 assert 100 <= client.dbsize() <= 160, (engine, client.dbsize())
 

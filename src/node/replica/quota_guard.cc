@@ -73,14 +73,23 @@ Status QuotaGuard::note_growth(const QuotaAccount& account, const api::WriteRequ
                    (!exists(request.keyspace, each.key) && growth.new_keys.insert(fnv1a(each.key)).second);
     }
   }
+  if (script != nullptr) more.keys = std::max<uint64_t>(more.keys, 1);  // it need not declare them
   if (request.mixed_run && request.commands.size() > 1 &&
       (more.bytes > growth.step.bytes || more.keys > growth.step.keys)) {
     growth.new_keys.clear();  // they will come again
     return {ErrorCode::kTooLarge, "the mixed run may pass a quota by far; send fewer commands at once"};
   }
+  add(growth, more);
+  return {};
+}
+
+void QuotaGuard::note_copies(KeyspaceId keyspace, uint64_t bytes) {
+  if (const auto found = growths_.find(keyspace); found != growths_.end()) add(found->second, {.bytes = bytes});
+}
+
+void QuotaGuard::add(Growth& growth, SpaceUse more) {
   growth.amount += more;
   is_ahead_ = is_ahead_ || growth.amount.bytes >= growth.step.bytes || growth.amount.keys >= growth.step.keys;
-  return {};
 }
 
 void QuotaGuard::forget_growth() {

@@ -24,6 +24,8 @@ class QuotaGuard {
   // As check_quotas(). The second form takes an encoded request. kTooLarge: a mixed run may add more than a step.
   Status check(const api::WriteRequest& request);
   Status check(std::string_view request);
+  // The request that has just passed will copy so many stored bytes.
+  void note_copies(KeyspaceId keyspace, uint64_t bytes);
 
   // Whether the requests that have passed may add more than QuotaAccount::step(). Then the next ones cannot be judged.
   bool is_ahead_of_measure() const { return is_ahead_; }
@@ -65,6 +67,7 @@ class QuotaGuard {
   };
   bool exists(api::KeyspaceRef keyspace, std::string_view key) const;
   Status note_growth(const QuotaAccount& account, const api::WriteRequest& request);
+  void add(Growth& growth, SpaceUse more);
   void begin_pass(Meter& meter, api::KeyspaceRef keyspace) const;
   // Whether the quota of bytes depends on scans.
   bool is_scanned(const QuotaAccount& account) const;
