@@ -29,6 +29,8 @@ bool Operator::can_lose(size_t victim, bool known_to_all) {
     if (!cluster_.up(i)) return false;
     if (known_to_all && i != victim && !knows(i, newest)) return false;
     const node::ClusterStatePtr known = cluster_.cluster_state(i);
+    // The controller may found a group there by itself, and one of two voters needs both.
+    if (known->groups_by_cores && cluster_.knobs().node.replication < 3) return false;
     // Votes that change hands are not counted.
     const auto moves_votes = [](const auto& each) {
       const ctrl::Plan& plan = each.second;

@@ -32,6 +32,8 @@ class Publishers final : public Actor {
   }
 
   void audit() override {
+    // A node that was removed meanwhile still takes messages, and has no links.
+    for (const std::unique_ptr<RespConnection>& writer : writers_) writer->hang_up();
     for (int round = 0; round < 2; ++round) publish_commits(), publish_by_turns(), redirect();
   }
 
