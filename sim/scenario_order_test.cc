@@ -3,6 +3,8 @@
 
 #include "base/testing/expect_probe.h"
 #include "lua/interpreter.h"
+#include "pipelines.h"
+#include "scenario_recovery.h"
 #include "scenario_shards.h"
 #include "server/resp/scripts/script_engine.h"
 
@@ -64,6 +66,45 @@ TEST(ScenarioOrder, holds_while_shards_move_and_leaders_change) {
     send_until([] { return true; });
   }
   for (Pipeline& pipeline : pipelines) pipeline.check();
+}
+
+// By the door's map, one group has all keys. The shard of the data has left it, and the queue has stayed.
+TEST(ScenarioOrder, a_job_follows_its_data_at_a_node_that_has_missed_the_first_move) {
+  for (const bool has_missed_group : {false, true}) {
+    Nodes nodes(303, 4, with(1, 3, 16));
+    balance(nodes, "off");
+    const size_t other = nodes.wait_leader();
+    size_t door = 0;
+    while (nodes.has_replica(door)) ++door;
+    nodes.make_leader(other, kControlGroup);
+    PipelineClient client(nodes, door);
+    const auto cut_off = [&] {
+      nodes.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, nodes.id(door)); });
+    };
+    if (has_missed_group) cut_off(), nodes.pass(Millis(2'000));
+    ASSERT_TRUE(nodes.change(other, api::AddGroup{.id = kTwo, .voters = nodes.status(other).voters}).status.ok());
+    nodes.pass(Millis(1'000));
+    cut_off();
+    const auto shard_of = [&](std::string_view key) {
+      return keyspace(nodes, other).lookup(api::encoded_key({}, key)).id;
+    };
+    ASSERT_NE(shard_of("data"), shard_of("jobs"));
+    ASSERT_TRUE(nodes.change(other, api::MoveShard{.shard = shard_of("data"), .to = kTwo}).status.ok());
+    nodes.until([&] { return state_at_leader(nodes, kTwo, shard_of("data")) == kv::ShardState::kServing; });
+    const auto keys_of = [&](GroupId group) {
+      return nodes.replica(nodes.leader(group), group).state_machine().count_served({}).value();
+    };
+    const uint64_t with_jobs = keys_of(kOne), with_data = keys_of(kTwo);
+    const MonoTime healed = nodes.world().now() + Millis(100);
+    bool has_passed = false;
+    nodes.watch([&] {
+      if (nodes.world().now() > healed) nodes.network().set_tap(nullptr);
+      has_passed = has_passed || (keys_of(kOne) > with_jobs && keys_of(kTwo) == with_data);
+    });
+    EXPECT_EQ(client.exchange("SET data 1\nRPUSH jobs 1\n"), "+OK\r\n:1\r\n+PONG\r\n");
+    nodes.watch(nullptr);
+    EXPECT_FALSE(has_passed) << has_missed_group;
+  }
 }
 
 // The first write waits in the node's replica. The second one goes around that replica, straight to the leader.

@@ -123,13 +123,14 @@ TEST(ScenarioWaits, for_a_snapshot_that_keeps_old_values_and_no_write_fails) {
   const std::string value(10_KiB, 'v');
   for (int i = 0; i < 200; ++i) ASSERT_TRUE(nodes.put(leader, std::to_string(i), value).ok());
   nodes.settle();
-  uint64_t peak = 0;
+  uint64_t peak = 0, peak_of_leader = 0;
   nodes.watch([&] {
     for (size_t i = 0; i < nodes.size(); ++i) {
       node::ReplicaHost& host = static_cast<node::NodeImpl&>(nodes.node(i)).workers().at(0);
       node::Admission& admission = host.admission();
       admission.set_memory_used(nodes.replica(i).engine().memory_used() + admission.kept_for_saves()->bytes());
       peak = std::max(peak, admission.memory_used());
+      if (i == leader) peak_of_leader = std::max(peak_of_leader, admission.memory_used());
     }
   });
   for (size_t i = 0; i < nodes.size(); ++i) {
@@ -140,8 +141,9 @@ TEST(ScenarioWaits, for_a_snapshot_that_keeps_old_values_and_no_write_fails) {
   for (int i = 0; i < 200; ++i) ASSERT_EQ(nodes.put(leader, std::to_string(i), value).to_string(), "ok");
   nodes.settle();
   nodes.watch(nullptr);
-  EXPECT_GT(peak, kLimit);
-  EXPECT_LT(peak, kLimit + kLimit / 16);
+  EXPECT_GT(peak_of_leader, kLimit);
+  EXPECT_LT(peak_of_leader, kLimit + kLimit / 32) << "its entries wait before they commit, so its reads go on";
+  EXPECT_LT(peak, kLimit + kLimit / 8);
 }
 
 TEST(ScenarioWaits, for_eviction) {

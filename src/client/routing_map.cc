@@ -21,6 +21,9 @@ RoutingMap::RoutingMap(const ctrl::Config& config) : num_(config.num) {
   std::sort(runs_.begin(), runs_.end(), [](const Run& a, const Run& b) { return a.start < b.start; });
   for (const Run& run : runs_) groups_.push_back(run.group);
   sort_out(groups_);
+  has_empty_group_ = std::ranges::any_of(config.groups, [this](const auto& each) {
+    return each.second.alive() && !std::ranges::binary_search(groups_, each.first);
+  });
   by_slot_.resize(api::kSlotCount);
   const api::KeyRange all = api::keyspace_range({});
   for (const Run& run : runs_in(all.start, all.end)) {

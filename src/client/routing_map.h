@@ -37,6 +37,8 @@ class RoutingMap {
   std::optional<GroupId> only_group() const {
     return groups_.size() == 1 ? std::optional(groups_.front()) : std::nullopt;
   }
+  // Whether the cluster has a further group, to which a shard may have moved since this map was made.
+  bool has_empty_group() const { return has_empty_group_; }
 
   // A range of adjacent encoded keys of one keyspace that have the same owner.
   struct Run {
@@ -60,6 +62,7 @@ class RoutingMap {
   std::vector<Run> runs_;         // sorted by start
   std::vector<GroupId> by_slot_;  // of the default keyspace; one for each slot, unless empty()
   std::vector<GroupId> groups_;
+  bool has_empty_group_ = false;
 };
 
 }  // namespace flux::client

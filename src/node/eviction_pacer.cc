@@ -36,7 +36,7 @@ void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_pr
   }
   MemoryPressure& pressure = parts_.shared.pressure;
   pressure.set_load(parts_.number, load);
-  if (measures_process && parts_.is_first()) pressure.note_process(parts_.shared.admission.memory_used());
+  if (measures_process && parts_.is_first()) pressure.note_process(parts_.shared.admission.memory_without_saves());
   parts_.shared.admission.set_can_evict(pressure.has_evictable_data());
   const double part = pressure.part_to_evict(parts_.shared.admission.memory_bytes_max());
   for (const auto& [id, replica] : parts_.replicas.all()) {

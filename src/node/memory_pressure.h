@@ -1,6 +1,6 @@
 // Works out how much data a node must lose to stay at nine tenths of its memory limit.
 //
-// The memory of the process is no measure of that. It doubles for a moment while a snapshot keeps old values, and it
+// The memory of the process is no measure of that. It rises for a moment while a snapshot keeps old values, and it
 // does not fall at once when keys are erased. So the node counts the bytes of its data, and adds what the process has
 // needed beside its engines throughout the last seconds.
 //
@@ -24,7 +24,7 @@ class MemoryPressure {
   };
 
   void set_load(uint64_t worker, const Load& load);
-  // Call it five times a second, with the memory that the process has allocated.
+  // Call it five times a second, with the memory that the process has allocated, but for old values of saves.
   void note_process(uint64_t bytes);
 
   bool has_evictable_data() const;

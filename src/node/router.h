@@ -43,7 +43,10 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void send_runs() override;
   api::CrossGroup cross_group() const override { return worker_.options().cross_group; }
   std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
-  std::optional<GroupId> only_group() const override { return routes().only_group(); }
+  // A connection that counts on one group lets a write pass an earlier one whose shard has moved.
+  std::optional<GroupId> only_group() const override {
+    return routes().has_empty_group() || worker_.admission().may_miss_moves() ? std::nullopt : routes().only_group();
+  }
 
   // Routing
   void send(GroupId group, WaitingWrite write) override { send(group, std::move(write), std::nullopt); }

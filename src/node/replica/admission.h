@@ -41,12 +41,15 @@ class Admission {
   void set_can_evict(bool can) { can_evict_ = can; }
   // The node's replica of group 0 has stopped, so the node learns no decision of the controller.
   void set_lacks_controller(bool lacks) { lacks_controller_ = lacks; }
+  // The node knows no leader of the controller, so its map may be of any age.
+  void set_may_miss_moves(bool may) { may_miss_moves_ = may; }
 
   WaitCounts& waits() { return waits_; }
   Grace& grace() { return grace_; }
   Quotas& quotas() { return quotas_; }
   const Quotas& quotas() const { return quotas_; }
   uint64_t memory_used() const { return memory_used_; }
+  uint64_t memory_without_saves() const { return lasting_bytes_; }
   // 0: no limit.
   uint64_t memory_bytes_max() const { return memory_bytes_max_; }
   void set_memory_bytes_max(uint64_t bytes) { memory_bytes_max_ = bytes; }
@@ -62,6 +65,7 @@ class Admission {
   }
   bool can_evict() const { return can_evict_; }
   bool lacks_controller() const { return lacks_controller_; }
+  bool may_miss_moves() const { return may_miss_moves_; }
   // Writes are refused above this; 0: never. Eviction keeps the data below the limit, but a backup may copy all of it
   // for a moment, and large requests have several copies. Neither must stop the writes of a cache.
   uint64_t refusal_bytes() const {
@@ -74,11 +78,10 @@ class Admission {
   }
   // Counts the old values that snapshots keep until they have saved them. They refuse no write.
   const std::shared_ptr<engine::MemoryMeter>& kept_for_saves() const { return kept_for_saves_; }
-  // Whether replicas must wait with their next entries until a snapshot has saved some of those values.
-  bool waits_for_saves() const {
-    const uint64_t kept = kept_for_saves_->bytes(), max = memory_bytes_max_;
-    return max != 0 && kept > max / kShareOfSaves && lasting_bytes_ + kept > refusal_bytes();
-  }
+  // Whether leaders must wait with their next entries until a snapshot has saved some of those values.
+  bool proposals_wait_for_saves() const { return saves_exceed(kShareOfSaves); }
+  // The same for committed entries. That holds up reads, too, so only a follower should ever get there.
+  bool applies_wait_for_saves() const { return saves_exceed(kShareOfSavesAtFollowers); }
 
   // Errors of these are definite: the write was not proposed.
   Status check_disk(bool erases_only) const {
@@ -105,6 +108,13 @@ class Admission {
   static constexpr uint64_t kBufferBytes = uint64_t{256} << 20;
   // Snapshots may keep this part of the limit also on a full node, so that its deletions go on.
   static constexpr uint64_t kShareOfSaves = 32;
+  static constexpr uint64_t kShareOfSavesAtFollowers = 8;
+
+  bool saves_exceed(uint64_t share) const {
+    const uint64_t kept = kept_for_saves_->bytes(), max = memory_bytes_max_;
+    if (max == 0 || kept <= max / share) return false;
+    return lasting_bytes_ + kept > refusal_bytes() + max / share - max / kShareOfSaves;
+  }
 
   const uint64_t system_bytes_max_;
   std::atomic<uint64_t> memory_bytes_max_;
@@ -114,6 +124,7 @@ class Admission {
   std::atomic<DiskLevel> disk_ = DiskLevel::kRoomy;
   std::atomic<bool> can_evict_ = false;
   std::atomic<bool> lacks_controller_ = false;
+  std::atomic<bool> may_miss_moves_ = true;
   std::atomic<MonoTime> some_peer_short_until_ = MonoTime();
   mutable std::mutex mutex_;
   std::map<NodeId, ShortPeer> short_peers_;  // guarded by mutex_

@@ -16,6 +16,7 @@ namespace flux::node {
 
 class ApplyQueue {
  public:
+  static constexpr Micros kLookPause = Millis(2);
   // Set while entries wait because the engine is behind, fetches their keys, or keeps too much for a snapshot.
   struct EngineWait {
     MonoTime since;
@@ -35,9 +36,8 @@ class ApplyQueue {
   // Returns the entries that the engine can take now. If there are none, the loop goes on meanwhile, so the replica
   // keeps its role unless the wait is long. REQUIRES: !empty().
   std::span<const Entry> ready() {
-    constexpr Micros kLookPause = Millis(2);
     if (replica_.has_paused_entry) return std::span(entries_).first(1);
-    const bool lacks_memory = !replica_.is_control() && replica_.host().admission().waits_for_saves();
+    const bool lacks_memory = !replica_.is_control() && replica_.host().admission().applies_wait_for_saves();
     const size_t count = lacks_memory || replica_.engine().is_behind() ? 0
                          : ahead_.is_needed()                          ? ahead_.fetch_for(entries_)
                                                                        : entries_.size();

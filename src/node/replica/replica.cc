@@ -187,6 +187,8 @@ void Replica::give_way_if_unfit(MonoTime now) {
 
 MonoTime Replica::next_deadline() const {
   const MonoTime next = core().next_deadline();
+  if (writes_.waits_for_saves()) [[unlikely]]
+    return std::min(next, host_.loop().now() + ApplyQueue::kLookPause);
   return committed_.engine_wait() ? std::min(next, committed_.engine_wait()->next_look) : next;
 }
 
@@ -360,6 +362,7 @@ void Replica::on_role_change(const raft::RoleChange& change) {
   // Proposed writes keep waiting, because the log will show their outcome, whichever node leads.
   if (change.role != raft::Role::kLeader) sweeper_.stop();
   writes_.stop_programs();
+  if (id() == kControlGroup) host_.admission().set_may_miss_moves(change.leader == kNobody);
   state_changed_ = true;
   writes_.retry_pending();
 }

@@ -104,6 +104,7 @@ Status WritePath::estimate_work(const api::WriteRequest& request, bool is_run, E
   } else {
     work = work_.of(request.keyspace, request.commands);
   }
+  if (work.copies) quotas_.note_copies(request.keyspace.id, work.bytes);
   if (is_run) work = {};  // its size bounds what it copies
   work.is_link = request.link.has_value();
   if (evictor_.counts_uses()) evictor_.note_request(request.keyspace.id, request.commands, host_.wall_now());
@@ -348,7 +349,7 @@ api::Wait WritePath::wait_of_next() const {
   if (is_confirming_scripts_) return kQuorum;
   if (!core().may_propose().ok()) return kNone;  // the core will refuse the entry, and its writes go elsewhere
   if (committed_.engine_wait()) return committed_.engine_wait()->why;
-  if (waits_for_copies()) return kMemory;
+  if (waits_for_copies() || waits_for_saves()) return kMemory;
   if (evictor_.is_behind() && waits_for_eviction()) return kEviction;
   // On a short disk, only deletions are gathered.
   const uint64_t kept = host_.admission().is_disk_short() ? kRoomForOtherLeaders : kRoomForDeletions;

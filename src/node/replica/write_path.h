@@ -72,6 +72,10 @@ class WritePath {
   }
   // Whether the next gathered entry may be given to the core.
   bool has_room_for_next() const { return queue_.has_gathered() && wait_of_next() == api::Wait::kNone; }
+  // No event ends this wait.
+  bool waits_for_saves() const {
+    return queue_.has_gathered() && host_.admission().proposals_wait_for_saves() && !replica_.is_control();
+  }
   void on_proposal_result(raft::ProposalResult& result);
   void note_synced(Index index) { queue_.appended().note_synced(index, host_.loop().now()); }
   // The requests and nodes that need the replies of an entry.
