@@ -138,7 +138,7 @@ struct NoUsersYet final : api::UserSource {
   bool is_joining() const override { return joins; }
   std::shared_ptr<const api::Users> users() const override {
     api::Users closed;
-    if (joins) closed.records[std::string(api::kDefaultUser)].rules = api::kClosedRules;
+    closed.records[std::string(api::kDefaultUser)].rules = joins ? api::kClosedRules : api::kOpenRules;
     return std::make_shared<const api::Users>(std::move(closed));
   }
 };
