@@ -221,6 +221,7 @@ bool FeedReader::try_to_start() {
   // The feed is read from where each group is now.
   for (auto& [group, source] : sources_) {
     source.through = source.page->head.through;
+    source.has_part = source.page->head.has_part;
     begin_ = std::max(begin_, source.through);
     source.page = nullptr;
   }

@@ -1,6 +1,7 @@
 #include <gtest/gtest.h>
 
 #include <map>
+#include <set>
 
 #include "base/testing/expect_probe.h"
 #include "client/feed_hub.h"
@@ -20,6 +21,8 @@ class IdleGroups final : public api::KvService {
   void read(const api::ReadRequest& request, api::ReadDone done) override {
     const GroupId group = std::get<api::FeedRequest>(request.what).group;
     loop_.call_after(Millis(10), [this, group, done = std::move(done)]() mutable {
+      if (gone.contains(group)) return done({.status = {ErrorCode::kNotFound, "no such group"}});
+      if (group == goes_after_page) gone.insert(group);
       const std::string page = write_fields(api::FeedPage{.begin = {},
                                                           .through = Version(++clock_),
                                                           .peers = {},
@@ -33,6 +36,8 @@ class IdleGroups final : public api::KvService {
 
   std::map<GroupId, uint64_t> timelines;
   ConfigNum config{1};
+  GroupId goes_after_page = kNoGroup;
+  std::set<GroupId> gone;
 
  private:
   env::Loop& loop_;
@@ -59,7 +64,9 @@ class FeedTimeline : public ::testing::Test {
 
   env::testing::FakeLoop loop_;
   IdleGroups groups_{loop_};
-  FeedHub hub_{loop_, groups_, [](api::KeyspaceRef) { return std::vector{kLeft, kRight}; }};
+  FeedHub hub_{loop_, groups_, [this](api::KeyspaceRef) {
+                 return groups_.gone.empty() ? std::vector{kLeft, kRight} : std::vector{kRight};
+               }};
   std::unique_ptr<api::FeedStream> stream_ = hub_.watch({}, std::nullopt);
   bool is_following_ = false;
   std::string seen_;
@@ -73,6 +80,11 @@ TEST_F(FeedTimeline, a_reader_is_told_of_one_gap_when_all_groups_have_the_new_ti
   EXPECT_EQ(follow(), "");
   groups_.timelines[kRight] = 1;
   EXPECT_EQ(follow(), "!1");
+}
+
+TEST_F(FeedTimeline, a_new_reader_is_told_of_a_gap_if_a_group_goes_right_after_its_first_page) {
+  groups_.goes_after_page = kLeft;
+  EXPECT_EQ(follow(), "0!0");
 }
 
 TEST_F(FeedTimeline, a_replica_that_does_not_know_its_timeline_causes_no_gap) {
