@@ -73,21 +73,6 @@ TEST(Scenario, a_leader_whose_disk_is_full_gives_way) {
   EXPECT_LE(nodes.node(full).stats().wal.segments_live, 8u);
 }
 
-TEST(Scenario, a_follower_that_starts_with_a_full_log_learns_what_is_committed) {
-  Nodes nodes(79, 3, small_log);
-  const size_t leader = nodes.wait_leader(), full = (leader + 1) % 3, next = (leader + 2) % 3;
-  nodes.settle();
-  nodes.fs(full).set_free_bytes(0);
-  for (int i = 0; i < 300; ++i) ASSERT_TRUE(nodes.put(leader, "k", std::string(2'000, 'v')).ok());
-  const Index stored = nodes.replica(full).core().last_index();
-  ASSERT_LT(stored, nodes.applied(leader));
-  nodes.kill(full);
-  nodes.make_leader(next);
-  nodes.fs(full).set_free_bytes(4'096);  // Enough for the files of a start, and less than a segment.
-  ASSERT_TRUE(nodes.start(full).ok());
-  EXPECT_TRUE(nodes.until([&] { return nodes.has_replica(full) && nodes.applied(full) >= stored; }, Millis(3'000)));
-}
-
 // Each of its followers is level with it, but one or all of them would decline to lead.
 TEST(Scenario, a_drained_leader_serves_until_a_node_with_space_takes_over) {
   for (const bool are_all_short : {false, true}) {

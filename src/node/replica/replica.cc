@@ -125,14 +125,13 @@ void Replica::receive(raft::Message message) {
     return;
   }
   // The leader sends them again. An empty entry gets in, because reads depend on the first one of a term.
-  if (auto* const append = std::get_if<raft::Append>(&message.body); append != nullptr && log_.is_in_last_segment()) {
+  if (const auto* const append = std::get_if<raft::Append>(&message.body);
+      append != nullptr && log_.is_in_last_segment()) {
     uint64_t bytes = 0;
     for (const Entry& entry : append->entries) bytes += entry.data.size();
     if (bytes > 0 && !log_.has_room(bytes, kRoomForVotes)) {
       FLUX_PROBE("a follower has no room for entries");
-      // The log gets room only when its entries are applied, and a restart forgets which of them are committed.
-      if (std::min(append->prev.index, append->commit) <= core().commit_index()) return;
-      append->entries.clear();
+      return;
     }
   }
   step(raft::Received{.message = std::move(message)});
