@@ -107,6 +107,52 @@ TEST(ScenarioOrder, a_job_follows_its_data_at_a_node_that_has_missed_the_first_m
   }
 }
 
+// Sends two writes through a node that has missed the move of "left", so that only the first one is refused. Both write
+// `shared`, one of them as an undeclared key of a script.
+void expect_order_with_undeclared_key(std::string_view shared, api::CrossGroup level, bool is_script_first) {
+  Nodes nodes(306, 4, with(1, 3, 16));
+  balance(nodes, "off");
+  const size_t other = nodes.wait_leader();
+  size_t door = 0;
+  while (door == other || !nodes.has_replica(door)) ++door;
+  nodes.make_leader(other, kControlGroup);
+  std::vector<NodeId> voters{nodes.id(0), nodes.id(1), nodes.id(2), nodes.id(3)};
+  std::erase(voters, nodes.id(door));
+  ASSERT_TRUE(nodes.change(other, api::AddGroup{.id = kTwo, .voters = voters}).status.ok());
+  nodes.pass(Millis(1'000));
+  nodes.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, nodes.id(door)); });
+  const ShardId shard = keyspace(nodes, other).lookup(api::encoded_key({}, "left")).id;
+  nodes.wait_plan_done(other, nodes.change(other, api::MoveShard{.shard = shard, .to = kTwo}).plan);
+
+  std::vector<api::Command> puts{api::Put{.key = shared, .value = "put"}};
+  if (!is_script_first && shared != "left") puts.emplace_back(api::Put{.key = "left"});
+  const std::string text = fmt::format("return redis.call('set', '{}', 'script')", shared), sha = lua::sha1_hex(text);
+  const std::string bytes = write_fields(server::ScriptRequest{.sha = sha, .text = text});
+  const std::string_view declared = is_script_first ? "left" : "own";
+  const std::vector<api::Command> script{api::declared(declared), api::Script{.key = declared, .bytes = bytes}};
+  const auto send = [&](const std::vector<api::Command>& commands) {
+    return nodes.begin_request(door, {.commands = commands, .lane = 1, .cross_group = level});
+  };
+  const auto first = send(is_script_first ? script : puts);
+  const auto second = send(is_script_first ? puts : script);
+  nodes.pass(Millis(100));
+  nodes.network().set_tap(nullptr);
+  ASSERT_TRUE(nodes.until([&] { return first->has_value() && second->has_value(); }));
+  EXPECT_EQ((*second)->status.to_string(), "ok");
+  EXPECT_EQ(nodes.get(other, shared).value, is_script_first ? "put" : "script") << shared;
+}
+
+TEST(ScenarioOrder, a_refused_write_does_not_overwrite_an_undeclared_key_of_a_later_script) {
+  const testing::ExpectProbe reached("a script with undeclared keys has passed a write");
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, false);
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kOrdered, false);
+  expect_order_with_undeclared_key("left", api::CrossGroup::kOrdered, false);
+}
+
+TEST(ScenarioOrder, a_refused_script_does_not_overwrite_a_later_write_of_its_undeclared_key) {
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, true);
+}
+
 // The first write waits in the node's replica. The second one goes around that replica, straight to the leader.
 TEST(ScenarioOrder, holds_when_the_disk_of_a_follower_stalls_between_two_writes) {
   Nodes nodes(304, 3);

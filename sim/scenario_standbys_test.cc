@@ -138,6 +138,7 @@ TEST(Standbys, P04_new_standby_stalls_no_commit) {
 }
 
 TEST(Standbys, commits_do_not_begin_to_wait_for_a_standby_with_a_full_disk) {
+  const testing::ExpectProbe reached("commits do not begin to wait for a standby with a full disk");
   Sites sites(1, {.adjust = [](size_t, node::NodeOptions& options) {
                 options.wal_prefill = true;
                 options.wal_segment_bytes = 128 * 1024;

@@ -18,6 +18,23 @@ Status was_passed() {
           "nothing was written"};
 }
 
+bool has_script(std::span<const api::Command> commands) {
+  return std::ranges::any_of(commands, [](const auto& each) { return std::holds_alternative<api::Script>(each); });
+}
+
+// The keys of one slot move together.
+bool has_one_slot(const api::DecodedRequest& request) {
+  std::optional<Slot> slot;
+  for (const api::Command& command : request.commands) {
+    const api::CommandScope scope = api::scope_of(command);
+    for (const api::KeyAccess& each : scope.keys()) {
+      if (slot.value_or(api::slot_of(each.key)) != api::slot_of(each.key)) return false;
+      slot = api::slot_of(each.key);
+    }
+  }
+  return slot && request.keyspace.kind == api::KeyspaceKind::kHash;
+}
+
 }  // namespace
 
 // A write may own the last reference to its connection. The order of a hash table differs from run to run, and the
@@ -70,6 +87,24 @@ void Lanes::watch_wide(const InLane& order, api::KeyspaceRef keyspace, std::span
   };
 }
 
+void Lanes::watch_scripts(const InLane& order, GroupId group, std::span<const api::Command> commands,
+                          api::WriteDone& done) {
+  if (!has_script(commands)) return;
+  Lane& own = lanes_.at(order.lane);
+  own.has_open_script = true;
+  if (!std::exchange(own.has_wide, true)) ++wide_lanes_;
+  if (order.place == 0) return;
+  done = [this, alive = lifetime_.watch(), order, group, done = std::move(done)](api::WriteReply&& reply) mutable {
+    if (*alive && (reply.status.ok() || is_indeterminate(reply.status.code()))) {
+      Lane& state = lanes_.at(order.lane);
+      const bool has_stayed = reply.status.ok() && reply.parts.empty() && reply.position.group == group;
+      uint64_t& newest = has_stayed ? state.passed_in_group : state.passed_anywhere;
+      newest = std::max(newest, order.place);
+    }
+    done(std::move(reply));
+  };
+}
+
 void Lanes::note_passed(const InLane& order, const WrittenKeys& keys) {
   Lane& state = lanes_.at(order.lane);
   if (state.held == nullptr || state.held->begin()->first >= order.place) return;
@@ -79,10 +114,19 @@ void Lanes::note_passed(const InLane& order, const WrittenKeys& keys) {
 
 bool Lanes::is_passed(const Lane& state, const WaitingWrite& write) {
   api::DecodedRequest request;
-  if (state.passed == nullptr || !api::decode_one_request(write.request, request).ok() || request.is_run) return false;
+  const uint64_t place = write.waiter.order.place;
+  const bool may_be_passed = state.passed != nullptr || std::max(state.passed_in_group, state.passed_anywhere) > place;
+  if (!may_be_passed || !api::decode_one_request(write.request, request).ok() || request.is_run) return false;
   const WrittenKeys keys(request.keyspace, request.commands);
-  const auto is_later = [&](const auto& each) { return each.second > write.waiter.order.place; };
-  if (keys.has_range) return std::ranges::any_of(*state.passed, is_later);
+  const bool has_any_key = keys.has_range || (state.has_open_script && has_script(request.commands));
+  const bool may_have_key_there = has_any_key || (keys.is_wide() && !has_one_slot(request));
+  if (state.passed_anywhere > place || (state.passed_in_group > place && may_have_key_there)) {
+    FLUX_PROBE("a script with undeclared keys has passed a write");
+    return true;
+  }
+  if (state.passed == nullptr) return false;
+  const auto is_later = [&](const auto& each) { return each.second > place; };
+  if (has_any_key) return std::ranges::any_of(*state.passed, is_later);
   return keys.is_wide() && std::ranges::any_of(keys.hashes, [&](size_t hash) {
            const auto found = state.passed->find(hash);
            return found != state.passed->end() && is_later(*found);

@@ -5,7 +5,7 @@
 // go on in order when nothing of their lane is under way.
 //
 // A write of several keys is refused if one of them has moved, so a later write of another one may pass it. It then
-// fails rather than overwrite that one.
+// fails rather than overwrite that one. A script that names no keys, or not all, counts as a write of any key.
 //
 // Transactions over groups have an epoch of their own, and all that are under way go to one coordinator. The writes
 // that are held before one of them go there too, so that they can share its batch.
@@ -58,6 +58,8 @@ class Lanes {
                   api::WriteDone& done) {
     if (wide_lanes_ > 0 || WrittenKeys::may_be_wide(commands)) watch_wide(order, keyspace, commands, done);
   }
+  // The same for a write to this group whose scripts may use keys that they do not declare.
+  void watch_scripts(const InLane& order, GroupId group, std::span<const api::Command> commands, api::WriteDone& done);
   // Whether it matters which keys a write of the lane changes now. If so, they must be reported to note_passed().
   bool may_be_passed(uint64_t lane) const { return lanes_.at(lane).has_wide && lanes_.at(lane).held != nullptr; }
   void note_passed(const InLane& order, const WrittenKeys& keys);
@@ -91,10 +93,14 @@ class Lanes {
     bool was_refused = false;
     bool has_wide = false;         // a write of several keys was among its writes
     bool has_coordinated = false;  // likewise a transaction over groups
+    bool has_open_script = false;  // likewise a script that may use undeclared keys
     bool has_ordered = false;      // see note_ordered()
     uint32_t group = 0;
     // While writes are held: for the hash of each key that was written meanwhile, the newest place of such a write.
     std::unique_ptr<absl::flat_hash_map<size_t, uint64_t>> passed;
+    // Likewise the newest places of scripts with unknown keys: of those that stayed in their group, and of the others.
+    uint64_t passed_in_group = 0;
+    uint64_t passed_anywhere = 0;
     std::unique_ptr<std::multimap<uint64_t, WaitingWrite>> held;  // by place; null if there are none
 
     bool takes(uint64_t now) const { return under_way == 0 || (now != 0 && now == epoch); }

@@ -257,7 +257,10 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, must_catch_up ? 0 : epoch_of(single), order);
   if (request.lane != 0) lanes_.end_with(request.lane, done);
   if (is_ordered) lanes_.note_ordered(request.lane, single);
-  if (ordering == Ordering::kFollowsAndPrecedes) lanes_.make_barrier(request.lane, done);
+  if (ordering == Ordering::kFollowsAndPrecedes) {
+    lanes_.make_barrier(request.lane, done);
+    lanes_.watch_scripts(order, single, request.commands, done);
+  }
   const bool is_split = goes && single == kNoGroup && !routes().empty() && !must_catch_up;
   if (request.lane != 0 && !is_split) lanes_.watch_keys(order, request.keyspace, request.commands, done);
   if (goes && replica != nullptr) return replica->write(request, std::move(done), order);

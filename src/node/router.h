@@ -111,7 +111,7 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   };
   Ordering ordering_of(const api::WriteRequest& request) {
     if (request.lane == 0) return Ordering::kNone;
-    if (routes().groups().size() != 1 && is_open_ended(request)) return Ordering::kFollowsAndPrecedes;
+    if (!only_group() && is_open_ended(request)) return Ordering::kFollowsAndPrecedes;
     const bool follows = request.cross_group == api::CrossGroup::kOrdered || lanes_.has_barrier(request.lane);
     return follows ? Ordering::kFollows : Ordering::kNone;
   }
