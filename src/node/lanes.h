@@ -98,7 +98,7 @@ class Lanes {
     uint32_t group = 0;
     // While writes are held: for the hash of each key that was written meanwhile, the newest place of such a write.
     std::unique_ptr<absl::flat_hash_map<size_t, uint64_t>> passed;
-    // Likewise the newest places of scripts with unknown keys: of those that stayed in their group, and of the others.
+    // The places of the newest scripts with unknown keys that may have run: in their group alone, and beyond it.
     uint64_t passed_in_group = 0;
     uint64_t passed_anywhere = 0;
     std::unique_ptr<std::multimap<uint64_t, WaitingWrite>> held;  // by place; null if there are none

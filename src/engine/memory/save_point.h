@@ -33,7 +33,7 @@ class SavePoint {
   // Hold it from a call of the next three functions until the tables are changed.
   std::unique_lock<std::mutex> lock() { return std::unique_lock(mutex_); }
   void keep(Family family, std::string_view key);
-  // Of a long range it keeps the leaves.
+  // The save point keeps the old values of a short range, and the leaves of a long one.
   void keep_range(Family family, std::string_view low, std::string_view high);
   // From now on the save point shares all leaves, like a Snapshot, and needs the tables no more.
   void freeze();
@@ -56,7 +56,7 @@ class SavePoint {
   struct OfFamily {
     std::optional<std::string> unread_from = std::string();  // nullopt: the pass has got all keys
     absl::btree_map<std::string, OldValue, std::less<>> old_values;
-    absl::btree_map<std::string, Stretch, std::less<>> erased;  // by `low`; they do not overlap
+    absl::btree_map<std::string, Stretch, std::less<>> erased;  // long ranges by `low`; none overlap
     Cow<Root> frozen;
     const Stretch* erased_at(std::string_view key) const;
     bool watches(std::string_view key) const {

@@ -110,6 +110,8 @@ class Admission {
   static constexpr uint64_t kShareOfSaves = 32;
   static constexpr uint64_t kShareOfSavesAtFollowers = 8;
 
+  // Whether old values take more than `1 / share` of the limit, on a node that they push over it. A larger part
+  // allows as much more memory, so that a leader's proposals wait before its applies do.
   bool saves_exceed(uint64_t share) const {
     const uint64_t kept = kept_for_saves_->bytes(), max = memory_bytes_max_;
     if (max == 0 || kept <= max / share) return false;

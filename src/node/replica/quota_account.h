@@ -111,8 +111,8 @@ size_t carried_bytes(const api::Command& command);
 bool takes_away(const api::Command& command);
 
 // kOutOfMemory if the commands may let a keyspace grow that is full. `exists` may say no in doubt. `drains`: they
-// belong to a script whose first write has taken something away, as that of a queue's worker does. They may then add
-// what LMOVE may.
+// belong to a script that has taken something away before it added anything, as that of a queue's worker does. They
+// may then add what LMOVE may.
 using KeyExists = absl::FunctionRef<bool(api::KeyspaceRef keyspace, std::string_view key)>;
 Status check_quotas(const QuotaAccounts& accounts, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
                     KeyExists exists, bool drains = false);

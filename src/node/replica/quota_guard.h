@@ -59,7 +59,7 @@ class QuotaGuard {
     Micros step_time{0};
     SpaceUse estimate() const;
   };
-  // What the requests since forget_growth() may add to a keyspace.
+  // The bytes and keys that the requests since forget_growth() may add to a keyspace.
   struct Growth {
     SpaceUse step;  // of the account, before the first of them
     SpaceUse amount = {};
