@@ -249,6 +249,23 @@ TEST(Switchover, waits_for_a_standby_that_has_just_fallen_silent) {
   sites.expect_voters({1});
 }
 
+TEST(Switchover, waits_for_a_standby_with_a_full_disk) {
+  Sites sites(1, {.adjust = [](size_t, node::NodeOptions& options) {
+                options.wal_prefill = true;
+                options.wal_segment_bytes = 128 * 1024;
+              }});
+  sites.fs(1).set_free_bytes(16 * 1024);
+  sites.pass(Millis(2'000));
+  const api::ClusterReply reply = sites.begin_switchover(0, {1});
+  ASSERT_EQ(reply.status.to_string(), "ok");
+  sites.pass(Millis(3'000));
+  EXPECT_EQ(sites.put(0, "key", "value").to_string(), "ok");
+  const ctrl::Plan& plan = sites.cluster_state(0)->plans.at(ctrl::PlanId(reply.plan));
+  EXPECT_THAT(plan.steps.front().reason, HasSubstr("node 2 lacks disk space"));
+  sites.fs(1).set_free_bytes(1 << 30);
+  sites.expect_voters({1});
+}
+
 // Changes with each step of a switchover: with the plan, and with the membership of any group on the first nodes of
 // the two sites.
 std::vector<uint64_t> progress_of(Sites& sites) {

@@ -121,11 +121,13 @@ bool has_fresh_answers(const ctrl::SwitchOver& action, const raft::Core& leader,
 // Returns whether the exchange would leave the mode without a standby. That takes a promotion of the group's voters
 // together with its standbys, which may follow a switchover that got stuck.
 bool add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, const ClusterState& cluster_state,
-                    MonoTime now, StandbyWork& work) {
+                    const Admission& admission, MonoTime now, StandbyWork& work) {
   const std::set<NodeId>& voters = action.exchange.voters;
   const raft::Membership& membership = leader.membership();
   const raft::NodeSet ready = caught_up(leader, now);
   const auto behind = std::ranges::find_if_not(voters, [&](NodeId node) { return ready.contains(node); });
+  const auto full = std::ranges::find_if(
+      voters, [&](NodeId node) { return !membership.is_voter(node) && admission.is_peer_short(node, now); });
   const ctrl::Step& known = cluster_state.plans.at(action.plan).steps.at(action.step);
   ctrl::ReportProgress report{.plan = action.plan, .step = action.step, .phase = known.phase};
   const raft::ConfigChange exchange = switch_to(voters, membership, ready);
@@ -135,6 +137,9 @@ bool add_switchover(const ctrl::SwitchOver& action, const raft::Core& leader, co
   } else if (behind != voters.end()) {
     report.reason = fmt::format("node {} has not caught up; see 'fluxctl replication status'", *behind);
     if (!action.is_due) report.phase = ctrl::StepPhase::kCopying;
+  } else if (full != voters.end() && !action.is_due) {
+    report.reason = fmt::format("node {} lacks disk space, so it would refuse writes", *full);
+    report.phase = ctrl::StepPhase::kCopying;
   } else if (lacks_standby) {
     FLUX_PROBE("a switchover would take the last standby");
     report.reason = "the mode needs another standby; start one, or run 'fluxctl replication mode async --force'";
@@ -196,7 +201,7 @@ StandbyWork next_standby_work(const raft::Core& leader, GroupId group, const Clu
   for (const ctrl::Action& action : cluster_state.actions) {
     const auto* over = std::get_if<ctrl::SwitchOver>(&action);
     if (over == nullptr || over->exchange.group != group) continue;
-    lacks_standby = add_switchover(*over, leader, cluster_state, now, work);
+    lacks_standby = add_switchover(*over, leader, cluster_state, admission, now, work);
   }
   const auto switches = [&](const ctrl::Step& step) {
     return std::holds_alternative<ctrl::SwitchVoters>(step.task) && step.touches(group) &&
