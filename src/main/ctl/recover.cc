@@ -123,6 +123,7 @@ void print_json(const RecoveryReport& report) {
   if (report.has_begun) all["timeline"] = fmt::format("{:016x}", report.timeline.value());
   if (const std::optional<WallMillis> after = torn_after(report))
     all["transactions_may_be_torn_from_ms"] = after->value();
+  if (report.has_lost_keyspaces) all["has_lost_keyspaces"] = true;
   if (report.has_ended) all["mode"] = to_string(report.mode);
   fmt::print("{}\n", json::serialize(all));
 }
