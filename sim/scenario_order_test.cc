@@ -107,50 +107,101 @@ TEST(ScenarioOrder, a_job_follows_its_data_at_a_node_that_has_missed_the_first_m
   }
 }
 
-// Sends two writes through a node that has missed the move of "left", so that only the first one is refused. Both write
-// `shared`, one of them as an undeclared key of a script.
-void expect_order_with_undeclared_key(std::string_view shared, api::CrossGroup level, bool is_script_first) {
-  Nodes nodes(306, 4, with(1, 3, 16));
-  balance(nodes, "off");
-  const size_t other = nodes.wait_leader();
-  size_t door = 0;
-  while (door == other || !nodes.has_replica(door)) ++door;
-  nodes.make_leader(other, kControlGroup);
-  std::vector<NodeId> voters{nodes.id(0), nodes.id(1), nodes.id(2), nodes.id(3)};
-  std::erase(voters, nodes.id(door));
-  ASSERT_TRUE(nodes.change(other, api::AddGroup{.id = kTwo, .voters = voters}).status.ok());
-  nodes.pass(Millis(1'000));
-  nodes.network().set_tap([&](Passing& passing) { return keep_out(passing, kControlGroup, nodes.id(door)); });
-  const ShardId shard = keyspace(nodes, other).lookup(api::encoded_key({}, "left")).id;
-  nodes.wait_plan_done(other, nodes.change(other, api::MoveShard{.shard = shard, .to = kTwo}).plan);
+// The shard of "left" leaves the first group, and that of "stayed" stays. The door does not hear of the move for a
+// while. It gets the controller's heartbeats, so it trusts its map.
+struct UnnoticedMove {
+  explicit UnnoticedMove(bool knows_group) {
+    balance(nodes, "off");
+    other = nodes.wait_leader();
+    while (door == other || !nodes.has_replica(door)) ++door;
+    nodes.make_leader(other, kControlGroup);
+    client.emplace(nodes, door);
+    if (!knows_group) keep_news_out();
+    std::vector<NodeId> voters{nodes.id(0), nodes.id(1), nodes.id(2), nodes.id(3)};
+    std::erase(voters, nodes.id(door));
+    EXPECT_EQ(nodes.change(other, api::AddGroup{.id = kTwo, .voters = voters}).status.to_string(), "ok");
+    nodes.pass(Millis(1'000));
+    keep_news_out();
+    const std::string left = api::encoded_key({}, "left");
+    const api::MoveShard move{.shard = keyspace(nodes, other).lookup(left).id, .to = kTwo};
+    EXPECT_EQ(nodes.change(other, move).status.to_string(), "ok");
+    EXPECT_TRUE(nodes.until([&] { return !nodes.replica(other, kOne).state_machine().serves(left); }));
+    nodes.watch([this, healed = nodes.world().now() + Millis(100)] {
+      if (nodes.world().now() > healed) nodes.network().set_tap(nullptr);
+    });
+  }
+  void keep_news_out() {
+    nodes.network().set_tap([this](Passing& passing) {
+      GroupId group;
+      const std::optional<raft::Message> message = raft_message(passing, group);
+      const auto* const append = message ? std::get_if<raft::Append>(&message->body) : nullptr;
+      return append != nullptr && !append->entries.empty() ? keep_out(passing, kControlGroup, nodes.id(door))
+                                                           : Fate::kPass;
+    });
+  }
 
-  std::vector<api::Command> puts{api::Put{.key = shared, .value = "put"}};
-  if (!is_script_first && shared != "left") puts.emplace_back(api::Put{.key = "left"});
-  const std::string text = fmt::format("return redis.call('set', '{}', 'script')", shared), sha = lua::sha1_hex(text);
-  const std::string bytes = write_fields(server::ScriptRequest{.sha = sha, .text = text});
-  const std::string_view declared = is_script_first ? "left" : "own";
-  const std::vector<api::Command> script{api::declared(declared), api::Script{.key = declared, .bytes = bytes}};
-  const auto send = [&](const std::vector<api::Command>& commands) {
-    return nodes.begin_request(door, {.commands = commands, .lane = 1, .cross_group = level});
+  Nodes nodes{307, 4, with(1, 3, 16)};
+  size_t other = 0;
+  size_t door = 0;
+  std::optional<PipelineClient> client;
+};
+
+TEST(ScenarioOrder, data_that_its_job_has_passed_in_the_first_move_is_not_written_afterwards) {
+  const testing::ExpectProbe reached("a write that must follow all earlier ones has passed one");
+  for (const std::string job : {"RPUSH stayed 1\n", "EVAL \"return redis.call('rpush', 'stayed', 1)\" 1 stayed\n"}) {
+    UnnoticedMove move(false);
+    const std::string replies = move.client->exchange("SET left 1\n" + job);
+    EXPECT_TRUE(replies.starts_with("-ERR") && replies.ends_with("nothing was written\r\n:1\r\n+PONG\r\n")) << replies;
+    EXPECT_EQ(move.nodes.get(move.other, "left").value, std::nullopt);
+  }
+}
+
+TEST(ScenarioOrder, a_write_that_a_later_one_has_passed_in_a_move_fails_only_at_the_level_ordered) {
+  for (const api::CrossGroup level : {api::CrossGroup::kAtomic, api::CrossGroup::kOrdered}) {
+    UnnoticedMove move(true);
+    const auto send = [&](std::string_view key) {
+      const std::vector<api::Command> put{api::Put{.key = key, .value = "put"}};
+      return move.nodes.begin_request(move.door, {.commands = put, .lane = 1, .cross_group = level});
+    };
+    const auto first = send("left"), second = send("stayed");
+    ASSERT_TRUE(move.nodes.until([&] { return first->has_value() && second->has_value(); }));
+    EXPECT_EQ((*second)->status.to_string(), "ok");
+    EXPECT_EQ((*first)->status.ok(), level == api::CrossGroup::kAtomic);
+    EXPECT_EQ(move.nodes.get(move.other, "left").value.has_value(), level == api::CrossGroup::kAtomic);
+  }
+}
+
+// Sends two writes, of which only the first one is refused. Both write `shared`: a put, or a script that does not
+// declare the key.
+enum class Writer : uint8_t { kPut, kScript };
+void expect_order_with_undeclared_key(std::string_view shared, api::CrossGroup level, Writer first, Writer second) {
+  UnnoticedMove move(true);
+  const auto send = [&](Writer writer, std::string_view own_key, std::string_view value) {
+    const std::string text = fmt::format("return redis.call('set', '{}', '{}')", shared, value);
+    const std::string bytes = write_fields(server::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
+    std::vector<api::Command> commands{api::Put{.key = shared, .value = value}};
+    if (own_key == "left" && shared != own_key) commands.emplace_back(api::Put{.key = own_key});
+    if (writer == Writer::kScript) commands = {api::declared(own_key), api::Script{.key = own_key, .bytes = bytes}};
+    return move.nodes.begin_request(move.door, {.commands = commands, .lane = 1, .cross_group = level});
   };
-  const auto first = send(is_script_first ? script : puts);
-  const auto second = send(is_script_first ? puts : script);
-  nodes.pass(Millis(100));
-  nodes.network().set_tap(nullptr);
-  ASSERT_TRUE(nodes.until([&] { return first->has_value() && second->has_value(); }));
-  EXPECT_EQ((*second)->status.to_string(), "ok");
-  EXPECT_EQ(nodes.get(other, shared).value, is_script_first ? "put" : "script") << shared;
+  const auto refused = send(first, "left", "first");
+  const auto later = send(second, "own", "second");
+  ASSERT_TRUE(move.nodes.until([&] { return refused->has_value() && later->has_value(); }));
+  EXPECT_EQ((*later)->status.to_string(), "ok");
+  EXPECT_EQ(move.nodes.get(move.other, shared).value, "second") << shared;
 }
 
 TEST(ScenarioOrder, a_refused_write_does_not_overwrite_an_undeclared_key_of_a_later_script) {
-  const testing::ExpectProbe reached("a script with undeclared keys has passed a write");
-  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, false);
-  expect_order_with_undeclared_key("stayed", api::CrossGroup::kOrdered, false);
-  expect_order_with_undeclared_key("left", api::CrossGroup::kOrdered, false);
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, Writer::kPut, Writer::kScript);
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kOrdered, Writer::kPut, Writer::kScript);
+  expect_order_with_undeclared_key("left", api::CrossGroup::kOrdered, Writer::kPut, Writer::kScript);
 }
 
 TEST(ScenarioOrder, a_refused_script_does_not_overwrite_a_later_write_of_its_undeclared_key) {
-  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, true);
+  const testing::ExpectProbe reached("a script with undeclared keys has passed a write");
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, Writer::kScript, Writer::kPut);
+  expect_order_with_undeclared_key("stayed", api::CrossGroup::kAtomic, Writer::kScript, Writer::kScript);
+  expect_order_with_undeclared_key("left", api::CrossGroup::kAtomic, Writer::kScript, Writer::kScript);
 }
 
 // The first write waits in the node's replica. The second one goes around that replica, straight to the leader.

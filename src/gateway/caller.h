@@ -99,10 +99,7 @@ class Caller final : public server::Caller,
   void write(const api::WriteRequest& request, api::WriteDone done) override;
   void read(const api::ReadRequest& request, api::ReadDone done) override;
   std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
-  std::optional<GroupId> only_group() const override {
-    const client::RoutingMap& routes = context_.client.routes();
-    return routes.has_empty_group() ? std::nullopt : routes.only_group();
-  }
+  std::optional<GroupId> only_group() const override { return context_.client.routes().only_group(); }
   void send(const server::RelayRequest& request, server::RelayDone done) override {
     context_.client.relay(write_fields(request), client_.login(), std::move(done));
   }

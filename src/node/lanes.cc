@@ -14,7 +14,7 @@ constexpr size_t kHeldBytesMax = 4 * api::kGroupQueuedBytesMax;
 
 Status was_passed() {
   return {ErrorCode::kPrecondition,
-          "one of the keys moved to another group, and a later write of this connection changed another one first; "
+          "one of the keys moved to another group, and a later write of this connection took effect first; "
           "nothing was written"};
 }
 
@@ -44,20 +44,22 @@ Lanes::~Lanes() {
   std::map<uint64_t, Lane> in_order(std::make_move_iterator(lanes_.begin()), std::make_move_iterator(lanes_.end()));
 }
 
-bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places) {
+bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, bool is_strict, size_t places) {
   Lane& state = lanes_[lane];
   const bool goes = state.held == nullptr && state.takes(epoch);
   order = {.lane = lane, .place = state.next_place, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
   state.next_place += places;
+  if (is_strict) state.strict_until = state.next_place;
   if (goes) state.epoch = epoch;
   if (!state.has_coordinated) state.group = 0;
   ++state.under_way;
   return goes;
 }
 
-void Lanes::end_with(uint64_t lane, api::WriteDone& done) {
-  done = [this, alive = lifetime_.watch(), lane, done = std::move(done)](api::WriteReply&& reply) mutable {
-    if (*alive) end(lane, reply.status.ok());
+void Lanes::end_with(const InLane& order, api::WriteDone& done) {
+  done = [this, alive = lifetime_.watch(), lane = order.lane, place = order.place,
+          done = std::move(done)](api::WriteReply&& reply) mutable {
+    if (*alive) end(lane, reply.status.ok(), may_have_happened(reply.status) ? place : 0);
     done(std::move(reply));
   };
 }
@@ -82,7 +84,7 @@ void Lanes::watch_wide(const InLane& order, api::KeyspaceRef keyspace, std::span
   // A group answers in the order of its log, so the refusal of an earlier write has come before this answer.
   done = [this, alive = lifetime_.watch(), order, keys = std::move(keys),
           done = std::move(done)](api::WriteReply&& reply) mutable {
-    if (*alive && (reply.status.ok() || is_indeterminate(reply.status.code()))) note_passed(order, keys);
+    if (*alive && may_have_happened(reply.status)) note_passed(order, keys);
     done(std::move(reply));
   };
 }
@@ -95,7 +97,7 @@ void Lanes::watch_scripts(const InLane& order, GroupId group, std::span<const ap
   if (!std::exchange(own.has_wide, true)) ++wide_lanes_;
   if (order.place == 0) return;
   done = [this, alive = lifetime_.watch(), order, group, done = std::move(done)](api::WriteReply&& reply) mutable {
-    if (*alive && (reply.status.ok() || is_indeterminate(reply.status.code()))) {
+    if (*alive && may_have_happened(reply.status)) {
       Lane& state = lanes_.at(order.lane);
       const bool has_stayed = reply.status.ok() && reply.parts.empty() && reply.position.group == group;
       uint64_t& newest = has_stayed ? state.passed_in_group : state.passed_anywhere;
@@ -115,12 +117,16 @@ void Lanes::note_passed(const InLane& order, const WrittenKeys& keys) {
 bool Lanes::is_passed(const Lane& state, const WaitingWrite& write) {
   api::DecodedRequest request;
   const uint64_t place = write.waiter.order.place;
-  const bool may_be_passed = state.passed != nullptr || std::max(state.passed_in_group, state.passed_anywhere) > place;
+  if (state.passed_anywhere > place) {
+    FLUX_PROBE("a write that must follow all earlier ones has passed one");
+    return true;
+  }
+  const bool may_be_passed = state.passed != nullptr || state.passed_in_group > place;
   if (!may_be_passed || !api::decode_one_request(write.request, request).ok() || request.is_run) return false;
   const WrittenKeys keys(request.keyspace, request.commands);
   const bool has_any_key = keys.has_range || (state.has_open_script && has_script(request.commands));
   const bool may_have_key_there = has_any_key || (keys.is_wide() && !has_one_slot(request));
-  if (state.passed_anywhere > place || (state.passed_in_group > place && may_have_key_there)) {
+  if (state.passed_in_group > place && may_have_key_there) {
     FLUX_PROBE("a script with undeclared keys has passed a write");
     return true;
   }
@@ -152,10 +158,11 @@ void Lanes::hold(WaitingWrite write, bool is_refused) {
   end(order.lane, false);
 }
 
-void Lanes::end(uint64_t lane, bool has_succeeded) {
+void Lanes::end(uint64_t lane, bool has_succeeded, uint64_t taken) {
   const auto found = lanes_.find(lane);
   Lane& state = found->second;
   if (has_succeeded) state.succeeded = loop_.now();
+  if (taken < state.strict_until) state.passed_anywhere = std::max(state.passed_anywhere, taken);
   if (--state.under_way > 0) return;
   if (state.held == nullptr) {
     if (state.has_wide) --wide_lanes_;
@@ -188,7 +195,8 @@ void Lanes::release(uint64_t lane) {
     const uint64_t epoch = pauses ? 0 : host_.epoch_of(state.held->begin()->second);
     if (!is_first && !state.takes(epoch)) break;
     // Its group was not known when the write came, or has changed since.
-    const GroupId next = state.has_ordered ? host_.destination_of(state.held->begin()->second) : kNoGroup;
+    const bool follows = state.has_ordered || state.held->begin()->first < state.strict_until;
+    const GroupId next = follows ? host_.destination_of(state.held->begin()->second) : kNoGroup;
     if (std::exchange(group, next) != next && !is_first) break;
     WaitingWrite write = std::move(state.held->extract(state.held->begin()).mapped());
     const bool must_fail = is_passed(state, write);

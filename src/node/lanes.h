@@ -7,6 +7,9 @@
 // A write of several keys is refused if one of them has moved, so a later write of another one may pass it. It then
 // fails rather than overwrite that one. A script that names no keys, or not all, counts as a write of any key.
 //
+// A strict write counts on its group to keep it behind all earlier writes of the lane. If the shard of one of these has
+// left the group meanwhile, that one fails rather than take effect afterwards.
+//
 // Transactions over groups have an epoch of their own, and all that are under way go to one coordinator. The writes
 // that are held before one of them go there too, so that they can share its batch.
 //
@@ -24,6 +27,8 @@
 #include "node/written_keys.h"
 
 namespace flux::node {
+
+inline bool may_have_happened(const Status& of_write) { return of_write.ok() || is_indeterminate(of_write.code()); }
 
 class LaneHost {
  public:
@@ -51,8 +56,9 @@ class Lanes {
 
   // Counts a new write as under way until end(), and sets `order`. If this returns false, the write must be passed to
   // hold(). The write gets so many places in the order, from `order.place` on.
-  bool begin(uint64_t lane, uint64_t epoch, InLane& order, size_t places = 1);
-  void end(uint64_t lane, bool has_succeeded);
+  bool begin(uint64_t lane, uint64_t epoch, InLane& order, bool is_strict = false, size_t places = 1);
+  // `taken`: the place of the write, if it may have taken effect.
+  void end(uint64_t lane, bool has_succeeded, uint64_t taken = 0);
   // Call it for each write that is sent, or part of one. It lets `done` report the keys, if these may matter.
   void watch_keys(const InLane& order, api::KeyspaceRef keyspace, std::span<const api::Command> commands,
                   api::WriteDone& done) {
@@ -64,7 +70,7 @@ class Lanes {
   bool may_be_passed(uint64_t lane) const { return lanes_.at(lane).has_wide && lanes_.at(lane).held != nullptr; }
   void note_passed(const InLane& order, const WrittenKeys& keys);
   // Lets `done` call end() first.
-  void end_with(uint64_t lane, api::WriteDone& done);
+  void end_with(const InLane& order, api::WriteDone& done);
   // `is_refused`: the write was sent, and has certainly not happened.
   void hold(WaitingWrite write, bool is_refused);
   // The group to which the lane's writes go: its coordinator, or the only one so far. begin() forgets the latter.
@@ -89,6 +95,7 @@ class Lanes {
     size_t under_way = 0;
     uint64_t epoch = 0;  // of those
     uint64_t next_place = 0;
+    uint64_t strict_until = 0;  // the writes before this place are strict
     MonoTime succeeded;
     bool was_refused = false;
     bool has_wide = false;         // a write of several keys was among its writes
@@ -98,9 +105,8 @@ class Lanes {
     uint32_t group = 0;
     // While writes are held: for the hash of each key that was written meanwhile, the newest place of such a write.
     std::unique_ptr<absl::flat_hash_map<size_t, uint64_t>> passed;
-    // The places of the newest scripts with unknown keys that may have run: in their group alone, and beyond it.
-    uint64_t passed_in_group = 0;
-    uint64_t passed_anywhere = 0;
+    uint64_t passed_in_group = 0;  // the place of the newest script with unknown keys that ran in its group alone
+    uint64_t passed_anywhere = 0;  // that of the newest other such script, or strict write, that may have run
     std::unique_ptr<std::multimap<uint64_t, WaitingWrite>> held;  // by place; null if there are none
 
     bool takes(uint64_t now) const { return under_way == 0 || (now != 0 && now == epoch); }

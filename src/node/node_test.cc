@@ -105,8 +105,8 @@ TEST_F(LanesTest, a_write_that_has_gone_on_leaves_its_room_to_others) {
     std::optional<ErrorCode> outcome;
     WaitingWrite write{.request = std::string(api::kValueBytesMax, 'x'),
                        .waiter = {.done = [&](const api::WriteReply& reply) { outcome = reply.status.code(); }}};
-    lanes_.end_with(1, write.waiter.done);
     ASSERT_TRUE(lanes_.begin(1, 0, write.waiter.order));
+    lanes_.end_with(write.waiter.order, write.waiter.done);
     lanes_.hold(std::move(write), true);
     loop_.settle();
     ASSERT_EQ(outcome, ErrorCode::kOk) << "after " << held << " bytes";
@@ -120,13 +120,28 @@ TEST_F(LanesTest, ordered_writes_that_were_held_go_on_for_one_group_at_a_time) {
     WaitingWrite write{.request = request, .waiter = {.done = [this](const api::WriteReply&) { events_ += '.'; }}};
     write.waiter.deadline = MonoTime::infinite();
     ASSERT_FALSE(lanes_.begin(1, 0, write.waiter.order));
-    lanes_.end_with(1, write.waiter.done);
+    lanes_.end_with(write.waiter.order, write.waiter.done);
     lanes_.note_ordered(1, kNoGroup);
     lanes_.hold(std::move(write), false);
   }
   lanes_.end(1, true);
   loop_.settle();
   EXPECT_EQ(events_, "aa..b.a.");
+}
+
+TEST_F(LanesTest, strict_writes_that_were_held_go_on_for_one_group_at_a_time) {
+  InLane first;
+  ASSERT_TRUE(lanes_.begin(1, 0, first));
+  for (const auto& [request, is_strict] : {std::pair("a", true), {"b", true}, {"a", false}, {"b", false}}) {
+    WaitingWrite write{.request = request, .waiter = {.done = [this](const api::WriteReply&) { events_ += '.'; }}};
+    write.waiter.deadline = MonoTime::infinite();
+    ASSERT_FALSE(lanes_.begin(1, 0, write.waiter.order, is_strict));
+    lanes_.end_with(write.waiter.order, write.waiter.done);
+    lanes_.hold(std::move(write), false);
+  }
+  lanes_.end(1, true);
+  loop_.settle();
+  EXPECT_EQ(events_, "a.b.ab..");
 }
 
 JoinTicket ticket_for(uint64_t node, std::initializer_list<uint64_t> met) {

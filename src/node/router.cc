@@ -254,8 +254,10 @@ void Router::write_complete(const api::WriteRequest& request, api::WriteDone don
   if (replica != nullptr && !detours_.empty()) note_way(single, true);
   InLane order;
   const bool must_catch_up = single == kNoGroup && flushes_all(request.commands);
-  const bool goes = request.lane == 0 || lanes_.begin(request.lane, must_catch_up ? 0 : epoch_of(single), order);
-  if (request.lane != 0) lanes_.end_with(request.lane, done);
+  const bool is_strict = request.cross_group == api::CrossGroup::kOrdered || only_group();
+  const bool goes =
+      request.lane == 0 || lanes_.begin(request.lane, must_catch_up ? 0 : epoch_of(single), order, is_strict);
+  if (request.lane != 0) lanes_.end_with(order, done);
   if (is_ordered) lanes_.note_ordered(request.lane, single);
   if (ordering == Ordering::kFollowsAndPrecedes) {
     lanes_.make_barrier(request.lane, done);

@@ -43,8 +43,8 @@ class Router final : public api::KvService, public Routing, private LaneHost {
   void send_runs() override;
   api::CrossGroup cross_group() const override { return worker_.options().cross_group; }
   std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
-  // The answer is nullopt while the map may lack a move: a connection that counted on one group would let a write
-  // pass an earlier one whose shard has left.
+  // A connection that counts on one group sends strict writes (lanes.h), which a move can make fail. So the answer is
+  // nullopt as soon as a move is possible.
   std::optional<GroupId> only_group() const override {
     return routes().has_empty_group() || worker_.admission().may_miss_moves() ? std::nullopt : routes().only_group();
   }

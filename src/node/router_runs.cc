@@ -57,7 +57,7 @@ void Router::send_runs() {
     const bool erases_only = run->erases_only();
     WaitingWrite write{.request = run->finish(), .waiter = {.deadline = new_deadline(MonoTime::infinite())}};
     const bool goes = lanes_.begin(run->lane(), run->size() > 1 ? epoch_of_run(group) : epoch_of(group),
-                                   write.waiter.order, run->size());
+                                   write.waiter.order, only_group().has_value(), run->size());
     write.waiter.done = [this, alive = lifetime_.watch(), run = std::move(run), order = write.waiter.order,
                          deadline = write.waiter.deadline](api::WriteReply reply) {
       if (*alive) end_run(*run, reply, order, deadline);
@@ -72,20 +72,22 @@ void Router::send_runs() {
 void Router::end_run(WriteRun& run, const api::WriteReply& reply, InLane order, MonoTime deadline) {
   if (reply.status.ok() && run.size() > 1) takes_runs_.insert(reply.position.group);
   std::vector<WaitingWrite> refused = run.take_refused(reply);
-  const bool may_have_happened = reply.status.ok() || is_indeterminate(reply.status.code());
-  if (may_have_happened && lanes_.may_be_passed(order.lane)) lanes_.note_passed(order, run.keys_left());
+  const bool is_taken = may_have_happened(reply.status) && refused.size() < run.size();
+  const uint64_t taken = is_taken ? order.place + run.last_left() : 0;
+  if (is_taken && lanes_.may_be_passed(order.lane)) lanes_.note_passed(order, run.keys_left());
   if (!refused.empty()) lanes_.split(order.lane, refused.size() + 1);
+  const uint64_t first_place = order.place;
   for (WaitingWrite& write : refused) {
+    order.place = first_place + write.waiter.order.place;
     write.waiter.deadline = deadline;
     write.waiter.order = order;
-    lanes_.end_with(order.lane, write.waiter.done);
+    lanes_.end_with(order, write.waiter.done);
     if (api::DecodedRequest one; api::decode_one_request(write.request, one).ok()) {
       lanes_.watch_keys(order, one.keyspace, one.commands, write.waiter.done);
     }
     lanes_.hold(std::move(write), true);
-    ++order.place;
   }
-  lanes_.end(order.lane, reply.status.ok() && refused.size() < run.size());
+  lanes_.end(order.lane, is_taken && reply.status.ok(), taken);
 }
 
 }  // namespace flux::node

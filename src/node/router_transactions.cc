@@ -108,7 +108,7 @@ bool Router::write_coordinated(const api::WriteRequest& request, GroupId single,
     return true;
   }
   const bool goes = request.lane == 0 || lanes_.begin(request.lane, coordinated_epoch(), write.waiter.order);
-  if (request.lane != 0) lanes_.end_with(request.lane, done), lanes_.note_coordinated(request.lane);
+  if (request.lane != 0) lanes_.end_with(write.waiter.order, done), lanes_.note_coordinated(request.lane);
   if (ordering == Ordering::kFollowsAndPrecedes) lanes_.make_barrier(request.lane, done);
   write.waiter.done = std::move(done);
   goes ? coordinate(std::move(write)) : lanes_.hold(std::move(write), false);

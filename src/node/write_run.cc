@@ -44,10 +44,17 @@ std::vector<WaitingWrite> WriteRun::take_refused(const api::WriteReply& reply) {
     if (!is_refused_whole && (i >= reply.results.size() || !has_moved(reply.results[i]))) continue;
     WaitingWrite& write = refused.emplace_back();
     write.waiter.done = std::exchange(dones_[i], nullptr);
+    write.waiter.order.place = i;
     status = api::append_request(write.request, {.commands = {&run.commands[i], 1}, .keyspace = keyspace_});
   }
   FLUX_CHECK(status.ok(), "{}", status.to_string());
   return refused;
+}
+
+size_t WriteRun::last_left() const {
+  size_t last = size() - 1;
+  while (!dones_[last]) --last;
+  return last;
 }
 
 WrittenKeys WriteRun::keys_left() const {

@@ -34,11 +34,13 @@ class WriteRun {
   // Returns the encoded request. REQUIRES: there is a write. No other one may follow.
   std::string finish();
   // Returns the writes that must be sent again, each by itself: the group does not serve their keys, or knows no runs.
-  // They have only their requests and callbacks.
+  // They have only their requests, their callbacks, and their places within the run.
   std::vector<WaitingWrite> take_refused(const api::WriteReply& reply);
   // The keys of the other writes.
   WrittenKeys keys_left() const;
-  // Answers these.
+  // The place of the last of these within the run. REQUIRES: there is one.
+  size_t last_left() const;
+  // Answers them.
   void answer(api::WriteReply reply);
 
  private:

@@ -86,6 +86,10 @@ class HeldService final : public api::KvService {
     last_consistency = request.consistency;
     reads.push_back(std::move(done));
   }
+  api::CrossGroup level = api::CrossGroup::kDefault;
+  api::CrossGroup cross_group() const override { return level; }
+  std::optional<GroupId> one_group;
+  std::optional<GroupId> only_group() const override { return one_group; }
   int group_offset = 0;
   std::optional<GroupId> group_for_run(api::KeyspaceRef, std::string_view key) const override {
     return knows_groups ? std::optional(GroupId(static_cast<uint8_t>(key.front() + group_offset))) : std::nullopt;

@@ -60,11 +60,13 @@ bool MixedPipeline::wants(const api::Command& write) const {
   return (parts_.context.proxy != nullptr || !api::fits_run(write)) && api::fits_mixed_run(write);
 }
 
+// With one group, a node's router keeps the order. A gateway cannot count on that: its node may know more groups.
 bool MixedPipeline::orders_jobs() const {
-  const api::CrossGroup chosen = parts_.settings.cross_group;
-  const api::CrossGroup level = chosen == api::CrossGroup::kDefault ? parts_.context.kv.cross_group() : chosen;
+  const api::CrossGroup chosen = parts_.settings.cross_group, of_node = parts_.context.kv.cross_group();
+  const api::CrossGroup level = chosen == api::CrossGroup::kDefault ? of_node : chosen;
   const bool is_atomic = level == api::CrossGroup::kDefault || level == api::CrossGroup::kAtomic;
-  return is_atomic && !parts_.owner.kv().only_group() && !is_planted("job_passes_its_data");
+  const bool is_left_to_router = of_node != api::CrossGroup::kDefault && parts_.owner.kv().only_group();
+  return is_atomic && !is_left_to_router && !is_planted("job_passes_its_data");
 }
 
 // --- The queue -------------------------------------------------------------------------------------------------------
@@ -245,7 +247,7 @@ std::optional<GroupId> MixedPipeline::group_of(const Queued& queued, Commands co
 // All groups are looked up now. If a shard moved between two lookups, one key would be in two chains.
 MixedPipeline::Round MixedPipeline::next_round() {
   const std::optional<GroupId> only_group = parts_.owner.kv().only_group();
-  const bool follows_data = !only_group && orders_jobs();
+  const bool follows_data = orders_jobs();
   // Tracking needs the version of each write, which a run over groups does not tell.
   const auto fits_transaction = [this](const Queued& each) {
     return each.fits_run() && (tracking_ == nullptr || each.reads());

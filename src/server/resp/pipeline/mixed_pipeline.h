@@ -41,7 +41,7 @@ class MixedPipeline {
   // Why a request cannot go by itself now; Wait::kNone if it can.
   Wait wait_of(const Command* command, const Touch& touch) const {
     if (must_follow(command, touch)) return Wait::kEarlierWrites;
-    return parts_.order.wait_of(touch, orders_groups());
+    return parts_.order.wait_of(touch, is_ordered());
   }
 
   // These three keep a request until send(). REQUIRES: its slot is not in the RequestOrder.
@@ -122,7 +122,6 @@ class MixedPipeline {
   };
 
   bool is_ordered() const { return parts_.settings.cross_group == api::CrossGroup::kOrdered; }
-  bool orders_groups() const { return is_ordered() && !parts_.owner.kv().only_group(); }
   bool must_follow(const Command* command, const Touch& touch) const {
     return touch.effect == Effect::kWrite && parts_.order.has_writes_before(command, touch) && orders_jobs();
   }

@@ -203,6 +203,18 @@ TEST_F(Chains, a_job_follows_its_data_in_another_group) {
   EXPECT_EQ(kv.last_level, api::CrossGroup::kOrdered);
 }
 
+TEST_F(Chains, a_job_follows_its_data_at_a_gateway_that_knows_one_group) {
+  kv.one_group = GroupId(1);
+  feed("SET a1 x\r\nLPUSH queue 1\r\n");
+  EXPECT_EQ(kv.writes.size(), 1U);
+}
+
+TEST_F(Chains, a_job_leaves_with_its_data_at_a_node_that_knows_one_group) {
+  kv.one_group = GroupId(1), kv.level = api::CrossGroup::kAtomic;
+  feed("SET a1 x\r\nLPUSH queue 1\r\n");
+  EXPECT_EQ(kv.writes.size(), 2U);
+}
+
 TEST_F(Chains, jobs_without_other_writes_go_to_their_groups_at_once) {
   feed("LPUSH a 1\r\nLPUSH b 1\r\nSET c 1\r\nSET d 1\r\n");
   EXPECT_EQ(kv.links, "----");
