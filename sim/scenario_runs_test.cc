@@ -102,6 +102,37 @@ TEST(ScenarioRuns, each_write_has_its_own_result_and_version) {
   }
 }
 
+// The index guards the put, and not the deletion behind it.
+TEST(ScenarioRuns, keep_their_order_while_a_unique_index_begins) {
+  for (const uint32_t groups : {1U, 2U}) {
+    Nodes nodes(409, 3, with(groups, 3, 4));
+    const size_t door = nodes.wait_leader();
+    nodes.settle();
+    api::IndexDefinition index{.name = "users", .prefixes = {"user:"}};
+    index.schema.push_back({.name = "mail", .path = "mail", .is_unique = true});
+    std::optional<Status> created;
+    nodes.in_turn(door, [&] {
+      nodes.node(door).admin(0).change_indexes(index, [&](const Status& status) { created = status; });
+    });
+    Answers answers;
+    constexpr int kUsers = 200;
+    for (int user = 0; user < kUsers; ++user, nodes.pass(Micros(200))) {
+      const std::string key = fmt::format("user:{}", user);
+      std::string pairs;
+      Encoder(pairs).bytes("mail"), Encoder(pairs).bytes(key);
+      for (auto& answer :
+           begin_pipeline(nodes, door, {api::HashPut{.key = key, .pairs = pairs}, api::Delete{.key = key}}))
+        answers.push_back(std::move(answer));
+    }
+    ASSERT_TRUE(created && created->ok());
+    ASSERT_TRUE(nodes.replica(door).state_machine().indexes().has_unique());
+    for (size_t i = 0; i < answers.size(); ++i) {
+      ASSERT_EQ(await(nodes, answers[i]).status.to_string(), "ok") << groups << " groups, write " << i;
+      ASSERT_TRUE(await(nodes, answers[i]).results.at(0).applied) << groups << " groups, write " << i;
+    }
+  }
+}
+
 TEST(ScenarioRuns, keep_their_order_while_shards_move_and_leaders_change) {
   Nodes nodes(402, 4, with(2, 3, 6));
   balance(nodes, "off");

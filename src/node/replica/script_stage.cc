@@ -164,17 +164,22 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
   locks_.begin_entry();
   is_locking_ = is_locking_ || state_machine_.indexes().has_unique();
   std::vector<WaitingWrite> later, steps;
-  bool is_open = true;
+  bool is_open = true, begins_index = false;
   std::string_view unfetched = std::string_view(draft.bytes).substr(kv::kEntryHeaderBytes);
   for_each_request(draft.bytes, draft.waiters, [&](std::string_view bytes, WriteWaiter waiter) {
     if (is_open && bytes.data() == unfetched.data() && draft.waiters.size() > 1) prefetch_keys(unfetched);
     if (api::is_txn_step(bytes)) return steps.push_back({.request = std::string(bytes), .waiter = std::move(waiter)});
+    const bool is_staged = waiter.work.is_staged;
     const bool is_taken = is_open && stage(batch, bytes, waiter);
+    // No other change of the group asks for the stage.
+    if (is_taken && is_staged) begins_index = std::holds_alternative<api::ShardChange>(request_.commands.front());
     if (!is_taken) later.push_back({.request = std::string(bytes), .waiter = std::move(waiter)});
-    is_open = is_taken && !batch.is_full(host_.loop().precise_now());
+    is_open = is_taken && !begins_index && !batch.is_full(host_.loop().precise_now());
   });
   writes_.gather_first(std::move(later));
   if (is_locking_ || !steps.empty()) writes_.gather_first(stage_steps(batch, std::move(steps)));
+  // The next writes must wait until the index is applied. If it refused one of them, later ones would pass that one.
+  is_locking_ = is_locking_ || begins_index;
   batch.staged.asked.data = SharedBytes(std::move(batch.asked));
   // If a script may have seen a key expire, the log's clock must get there, too.
   batch.staged.only_reads = !batch.has_effects &&

@@ -8,6 +8,7 @@
 #include "base/overloaded.h"
 #include "kv/bits.h"
 #include "kv/collection_format.h"
+#include "kv/shard_command.h"
 #include "types/hash.h"
 #include "types/table.h"
 
@@ -18,6 +19,13 @@ constexpr size_t kUnnotedBytesMax = 6_KiB;  // the longest decimal number fits
 constexpr size_t kNotedKeysMax = 65'536;
 // An element of a collection takes as long as this many bytes.
 constexpr size_t kElementWorkBytes = 256;
+
+// The first byte tells, which spares decoding the chunks of a move.
+bool begins_index(const api::Command& command) {
+  static const char kKind = kv::encode(kv::ShardCommand(kv::BeginIndex{})).front();
+  const auto* const change = std::get_if<api::ShardChange>(&command);
+  return change != nullptr && change->bytes.starts_with(kKind);
+}
 
 bool stores_copy(const api::Command& command) {
   if (const auto* const copy = std::get_if<api::Copy>(&command)) return !copy->remove_source;
@@ -62,7 +70,7 @@ ExpectedWork WorkEstimate::of(api::KeyspaceRef keyspace, std::span<const api::Co
     const auto* const operation = std::get_if<api::Operation>(&command);
     is_staged = is_staged || (operation != nullptr && operation->has(api::Operation::kReadsAnyKey)) ||
                 (operation != nullptr && operation->keys.size() > api::kSizeLimitsOfVersion2.commands) ||
-                std::holds_alternative<api::TxnStep>(command);
+                std::holds_alternative<api::TxnStep>(command) || begins_index(command);
     if (bytes > api::kEntryWrittenBytesMax) break;
   }
   return {.bytes = static_cast<uint32_t>(std::min(bytes, api::kEntryWrittenBytesMax)),
