@@ -188,6 +188,7 @@ void expect_order_with_undeclared_key(std::string_view shared, api::CrossGroup l
   const auto later = send(second, "own", "second");
   ASSERT_TRUE(move.nodes.until([&] { return refused->has_value() && later->has_value(); }));
   EXPECT_EQ((*later)->status.to_string(), "ok");
+  EXPECT_EQ((*refused)->status.ok(), first == Writer::kPut && level == api::CrossGroup::kAtomic);
   EXPECT_EQ(move.nodes.get(move.other, shared).value, "second") << shared;
 }
 

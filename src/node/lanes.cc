@@ -46,7 +46,7 @@ Lanes::~Lanes() {
 
 bool Lanes::begin(uint64_t lane, uint64_t epoch, InLane& order, bool is_strict, size_t places) {
   Lane& state = lanes_[lane];
-  const bool goes = state.held == nullptr && state.takes(epoch);
+  const bool goes = state.held == nullptr && state.takes(epoch) && (is_strict || state.strict_until == 0);
   order = {.lane = lane, .place = state.next_place, .epoch = state.under_way == 0 ? 0 : epoch, .home = &home_};
   state.next_place += places;
   if (is_strict) state.strict_until = state.next_place;
@@ -194,9 +194,11 @@ void Lanes::release(uint64_t lane) {
     const bool pauses = is_first && std::exchange(state.was_refused, false);
     const uint64_t epoch = pauses ? 0 : host_.epoch_of(state.held->begin()->second);
     if (!is_first && !state.takes(epoch)) break;
+    const bool is_strict = state.held->begin()->first < state.strict_until;
+    if (!is_strict && !is_first && state.strict_until != 0) break;
+    if (!is_strict) state.strict_until = 0;
     // Its group was not known when the write came, or has changed since.
-    const bool follows = state.has_ordered || state.held->begin()->first < state.strict_until;
-    const GroupId next = follows ? host_.destination_of(state.held->begin()->second) : kNoGroup;
+    const GroupId next = state.has_ordered || is_strict ? host_.destination_of(state.held->begin()->second) : kNoGroup;
     if (std::exchange(group, next) != next && !is_first) break;
     WaitingWrite write = std::move(state.held->extract(state.held->begin()).mapped());
     const bool must_fail = is_passed(state, write);

@@ -8,7 +8,8 @@
 // fails rather than overwrite that one. A script that names no keys, or not all, counts as a write of any key.
 //
 // A strict write counts on its group to keep it behind all earlier writes of the lane. If the shard of one of these has
-// left the group meanwhile, that one fails rather than take effect afterwards.
+// left the group meanwhile, that one fails rather than take effect afterwards. A later write that is not strict may go
+// to any group, so it waits until the strict ones have ended.
 //
 // Transactions over groups have an epoch of their own, and all that are under way go to one coordinator. The writes
 // that are held before one of them go there too, so that they can share its batch.
@@ -95,7 +96,7 @@ class Lanes {
     size_t under_way = 0;
     uint64_t epoch = 0;  // of those
     uint64_t next_place = 0;
-    uint64_t strict_until = 0;  // the writes before this place are strict
+    uint64_t strict_until = 0;  // the writes before this place are strict; 0 once they have all ended
     MonoTime succeeded;
     bool was_refused = false;
     bool has_wide = false;         // a write of several keys was among its writes

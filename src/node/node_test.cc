@@ -11,6 +11,7 @@
 #include "node/lanes.h"
 #include "node/peer_messages.h"
 #include "node/routing.h"
+#include "node/write_run.h"
 
 namespace flux::node {
 namespace {
@@ -127,6 +128,32 @@ TEST_F(LanesTest, ordered_writes_that_were_held_go_on_for_one_group_at_a_time) {
   lanes_.end(1, true);
   loop_.settle();
   EXPECT_EQ(events_, "aa..b.a.");
+}
+
+TEST_F(LanesTest, a_write_that_is_not_strict_waits_for_the_strict_ones_before_it) {
+  InLane strict, last;
+  ASSERT_TRUE(lanes_.begin(1, 1, strict, true));
+  WaitingWrite write{.request = "a",
+                     .waiter = {.done = [&](const api::WriteReply&) {}, .deadline = MonoTime::infinite()}};
+  ASSERT_FALSE(lanes_.begin(1, 1, write.waiter.order));
+  lanes_.hold(std::move(write), false);
+  lanes_.end(1, true);
+  loop_.settle();
+  EXPECT_EQ(events_, "a");
+  EXPECT_TRUE(lanes_.begin(1, 1, last)) << "it joins the write that is still under way";
+}
+
+TEST(WriteRun, an_answer_without_all_results_leaves_the_outcomes_unknown) {
+  const api::Command put = api::Put{.key = "a"};
+  const api::WriteRequest request{.commands = {&put, 1}, .lane = 1, .may_join_run = true};
+  WriteRun run(GroupId(1), request);
+  std::vector<ErrorCode> outcomes;
+  for (int i = 0; i < 2; ++i) {
+    api::WriteDone done = [&](const api::WriteReply& reply) { outcomes.push_back(reply.status.code()); };
+    ASSERT_TRUE(run.add(request, done));
+  }
+  run.answer({.results = {{.applied = true}}});
+  EXPECT_EQ(outcomes, std::vector(2, ErrorCode::kOutcomeUnknown));
 }
 
 TEST_F(LanesTest, strict_writes_that_were_held_go_on_for_one_group_at_a_time) {

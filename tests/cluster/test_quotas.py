@@ -62,6 +62,8 @@ def test_the_count_of_keys_survives_a_move_a_restart_and_a_restore():
             client = connect(of.nodes[0])
             assert "quota of 100 keys" in error_of(client.set, "new", "v")
             assert client.incr("key:1") > 1
+            replies = client.pipeline(False).set("key:2", 2).set("{key:2}new", 1).set("key:2", 3).execute(False)
+            assert [reply is True for reply in replies] == [True, False, True], replies
 
         check(cluster)
         cluster.ctl("group", "remove", "2", "--yes", "--wait")
