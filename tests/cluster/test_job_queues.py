@@ -1,6 +1,7 @@
 """Goal: job queues that were written for Redis run unmodified, and each job runs once while a leader dies."""
 import collections
 import contextlib
+import functools
 import os
 import signal
 import subprocess
@@ -8,7 +9,10 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import ROOT, Cluster, wait_for
+from test_admin import get
+from test_programs import connect
 from test_queues import create_keyspace_of_one_shard, leader_of, move_shard, shard_of_database
+from test_quotas import wait_use
 
 FOLDER = ROOT / "tests/applications"
 LIBRARIES = {"bullmq": ("node", "job_queues.js"), "sidekiq": ("ruby", "job_queues.rb"),
@@ -106,3 +110,23 @@ def test_each_job_runs_once_while_a_shard_moves_in_rocksdb():
         create_keyspace_of_one_shard(cluster)
         leader = leader_of(cluster, shard_of_database(cluster, "1")["group"] % 2 + 1)
         run_jobs(cluster.dir, urls_beside(cluster, leader, 1), [lambda: move_shard(cluster), leader.kill])
+
+
+def test_bullmq_drains_a_queue_that_has_filled_its_quota():
+    for groups, limit, jobs in (("1", "keys", 100), ("1", "bytes", 600), ("3", "keys", 100)):
+        with Cluster(1, flags=["--groups", groups]) as cluster:
+            url = f"redis://127.0.0.1:{cluster.nodes[0].resp}/0"
+            with Application("bullmq", cluster.dir, url, url) as queue:
+                producer, worker = queue.processes
+                worker.send_signal(signal.SIGSTOP)
+                queue.sent = jobs
+                producer.stdin.write(b"".join(b"%d\n" % number for number in range(queue.sent)))
+                client = connect(cluster.nodes[0])
+                wait_for("the jobs", functools.partial(client.exists, f"bull:jobs:{jobs}"), 60)
+                cluster.ctl("quota", "set", "default", "--bytes", "1GiB")
+                wait_use(cluster, keys=client.dbsize())
+                used = get(cluster.nodes[0], "/cluster/quotas")["quotas"][0][limit]
+                cluster.ctl("quota", "set", "default", f"--{limit}={used}")
+                wait_use(cluster, full=True)
+                worker.send_signal(signal.SIGCONT)
+                wait_for("an empty queue", lambda: sorted(queue.finished()) == list(range(queue.sent)), 30)
