@@ -135,6 +135,19 @@ def test_slow_readers_share_one_large_value():
             assert reader.makefile("rb").read(len(expected)) == expected
 
 
+def test_one_client_that_pipelines_more_than_the_queues_hold_gets_no_error():
+    value = bytes(4 * MIB)
+    requests = [bulk("SET", "a", value), bulk("MSET", "a", value, "b", 1, "c", 2),
+                bulk("EVAL", "return redis.call('set', ARGV[1], ARGV[2])", 0, "a", value)]
+    with Cluster(3, flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway:
+        for door, request in itertools.product((cluster.follower(), gateway), requests):
+            with socket.create_connection(("127.0.0.1", door.resp), 120) as client:
+                for _ in range(40):
+                    client.sendall(request)
+                replies = client.makefile("rb")
+                assert [replies.readline() for _ in range(40)] == [b"+OK\r\n"] * 40
+
+
 def test_sparse_bitmaps_do_not_let_a_cache_grow():
     with Cluster(1, flags=["--max-memory", "32MiB"]) as cluster:
         client = connect(cluster.nodes[0])
