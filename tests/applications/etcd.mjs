@@ -33,8 +33,8 @@ async function locksAndElects([one, other]) {
   await first.wait();
   const second = other.election("boss").campaign("other");
   assert.equal(await other.election("boss").leader(), "one");
-  await first.resign();
-  await second.wait();
+  // wait() misses an election that is already over, and the other node may learn of the resignation first.
+  await Promise.all([second.wait(), first.resign()]);
   assert.equal(await one.election("boss").leader(), "other");
   await second.resign();
 }
