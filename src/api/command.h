@@ -209,6 +209,7 @@ struct Load {
   Version version;
   std::optional<WallMillis> deadline;
   std::string_view contents;  // as Aspect::kContents returns them
+  bool is_fragment = false;   // the contents end anywhere, and the next piece continues them. From cluster version 4 on
 };
 
 // A command of src/types, as that library has parsed it. The result's value is a types::Answer.

@@ -12,9 +12,9 @@ namespace flux::api {
 
 inline constexpr size_t kKeyBytesMax = 64_KiB;
 inline constexpr size_t kEncodedKeyBytesMax = kKeyBytesMax + 8;  // with the prefix of api/keyspace.h, plus one byte
-// An element of a collection, and a string that is stored in one record.
+// A string or an element that is stored in one record.
 inline constexpr size_t kValueBytesMax = 16_MiB;
-// A string that is written whole. Above kValueBytesMax it is stored in parts.
+// A string that is written whole, or an element. Above kValueBytesMax it is stored in parts.
 inline constexpr size_t kWholeStringBytesMax = 128_MiB;
 // A string may grow further by APPEND, SETRANGE and the commands on bits.
 inline constexpr size_t kStringBytesMax = 512_MiB;
@@ -74,7 +74,7 @@ inline constexpr size_t kCopiedBytesMax = 64_MiB;
 inline constexpr size_t kCombinedBytesMax = 256_MiB;
 // From cluster version 2 on, that limits each source of BITOP, and this all of them.
 inline constexpr size_t kCombinedSourcesBytesMax = 1024_MiB;
-// A page or a piece of a collection. The largest field fits, with its name.
+// A page or a piece of a collection whose elements have at most kValueBytesMax. Such a field fits with its name.
 inline constexpr size_t kAnswerBytesMax = kValueBytesMax + kKeyBytesMax + 1_KiB;
 // The elements that one command stores, removes or sorts.
 inline constexpr size_t kElementsPerCommandMax = 1'048'576;
@@ -95,8 +95,13 @@ struct SizeLimits {
   size_t copied_hash_bytes = 128_MiB;         // by COPY or RENAME
   size_t copied_bytes = 128_MiB;              // of any other type, counted as stored
   size_t draft_bytes = 192_MiB;               // the memory for the changes of a script or transaction
+  size_t element_bytes = kWholeStringBytesMax;
+
+  // A page or a piece of a collection. The largest element fits.
+  constexpr size_t piece_bytes() const { return element_bytes + kKeyBytesMax + 1_KiB; }
 };
 inline constexpr SizeLimits kSizeLimits;
+inline constexpr SizeLimits kSizeLimitsOfVersion3{.element_bytes = kValueBytesMax};
 inline constexpr SizeLimits kSizeLimitsOfVersion2{.request_bytes = kRequestBytesMax,
                                                   .commands = 65'536,
                                                   .fields = 100'000,
@@ -107,9 +112,10 @@ inline constexpr SizeLimits kSizeLimitsOfVersion2{.request_bytes = kRequestBytes
                                                   .read_answer_bytes = kReadBytesMax - 1_MiB,
                                                   .copied_hash_bytes = 64_MiB,
                                                   .copied_bytes = 128_MiB,
-                                                  .draft_bytes = 96_MiB};
+                                                  .draft_bytes = 96_MiB,
+                                                  .element_bytes = kValueBytesMax};
 constexpr const SizeLimits& size_limits_of(ClusterVersion version) {
-  return version >= kVersion3 ? kSizeLimits : kSizeLimitsOfVersion2;
+  return version >= kVersion4 ? kSizeLimits : version == kVersion3 ? kSizeLimitsOfVersion3 : kSizeLimitsOfVersion2;
 }
 
 // The time that a request of this size gets beside `timeout`, because each of its bytes and keys takes time.

@@ -67,6 +67,7 @@ enum class Op : uint8_t {
   kOffer = 40,
   kMixedRun = 41,
   kLink = 42,
+  kLoadFragment = 43,
 };
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
@@ -225,7 +226,9 @@ void encode_command(Encoder& e, const Command& command) {
                    writer(c.key, from_zero(c.type), c.contents, c.replace);
                    encode_expiry(e, c.expiry);
                  },
-                 [&](const Load& c) { op(Op::kLoad), load_fields(c, FieldWriter(e.out())); },
+                 [&](const Load& c) {
+                   op(c.is_fragment ? Op::kLoadFragment : Op::kLoad), load_fields(c, FieldWriter(e.out()));
+                 },
                  [&](const DeleteAll&) { op(Op::kDeleteAll); },
                  [&](const DeleteRange& c) {
                    op(Op::kDeleteRange);
@@ -388,18 +391,15 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       return {};
     }
     case Op::kLoad:
-      load_fields(command.emplace<Load>(), FieldReader(d));
+    case Op::kLoadFragment:
+      load_fields(command.emplace<Load>(Load{.is_fragment = static_cast<Op>(op) == Op::kLoadFragment}), FieldReader(d));
       return {};
     case Op::kDeleteAll:
       command = DeleteAll{};
       return {};
-    case Op::kDeleteRange: {
-      DeleteRange c;
-      c.start = d.bytes();
-      c.end = d.bytes();
-      command = c;
+    case Op::kDeleteRange:
+      command = DeleteRange{.start = d.bytes(), .end = d.bytes()};
       return {};
-    }
     case Op::kExpireDue: {
       ExpireDue c;
       c.encoded_key = d.bytes();

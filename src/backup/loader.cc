@@ -18,6 +18,9 @@ constexpr size_t kBatchKeysMax = 4'000;
 constexpr size_t kBatchesUnderWayMax = 8;
 constexpr size_t kUnderWayBytes = 24_MiB;
 constexpr size_t kPieceBytes = 80_KiB;  // at most 10,000 fields
+// A piece with an element that the log cannot take goes in fragments.
+constexpr size_t kFragmentBytes = 4_MiB;
+constexpr size_t kLoadOverheadBytes = 256;
 constexpr int kBrokenMax = 10;
 
 // A small piece has as many elements as a node should apply at once. Large ones mostly wait for the disks.
@@ -89,13 +92,19 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
     std::optional<Status> gathered;
     const auto send = [&](api::ValueType type, std::string_view contents, bool is_last) {
       load.type = type;
-      load.is_last = is_last;
-      load.contents = contents;
-      if (load.piece == 0 && is_last) return gathered = gather(load, encoded_key), false;
-      if (load.piece == 0) load.attempt = target_.connection().entropy();
-      outcome = send_piece(load);
-      ++load.piece;
-      return outcome.ok() && *outcome == kStaged;
+      const bool fits_log = load.key.size() + contents.size() + kLoadOverheadBytes <= api::kRequestBytesMax;
+      do {
+        load.contents = fits_log ? contents : contents.substr(0, kFragmentBytes);
+        contents.remove_prefix(load.contents.size());
+        load.is_fragment = !contents.empty();
+        load.is_last = is_last && !load.is_fragment;
+        if (load.piece == 0 && load.is_last) return gathered = gather(load, encoded_key), false;
+        if (load.piece == 0) load.attempt = target_.connection().entropy();
+        outcome = send_piece(load);
+        ++load.piece;
+        if (!outcome.ok() || *outcome != kStaged) return false;
+      } while (load.is_fragment);
+      return true;
     };
     load.piece = 0;
     const Status passed = pieces(send);

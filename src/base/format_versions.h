@@ -100,7 +100,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kValueType, 6, 6, kVersion3},            // etcd store
 
     {Numbering::kSealedFile, 4, 4, kVersion4},           // a pinned identity
-    {Numbering::kOperation, 42, 42, kVersion4},          // link of a chain
+    {Numbering::kOperation, 42, 43, kVersion4},          // link of a chain, fragment of a load
     {Numbering::kControllerCommand, 55, 55, kVersion4},  // recover behind groups
 });
 

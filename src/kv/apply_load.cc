@@ -2,6 +2,7 @@
 //
 // A value that comes in several pieces is built beside its key. Until the last piece, its head is in a part that
 // no generation owns. So the head moves with the shard and is erased with the shard's keys, as the other parts are.
+// Fragments wait in such parts, too, until the piece that completes them.
 #include "base/fields.h"
 #include "kv/collection_format.h"
 #include "kv/executor.h"
@@ -33,6 +34,42 @@ std::string staged_key(api::KeyspaceRef keyspace, std::string_view encoded_key) 
   return (home_of(encoded_key) + '\xFF').append(is_shared ? api::decoded_key(encoded_key) : std::string_view());
 }
 
+std::string fragment_key(api::KeyspaceRef keyspace, std::string_view encoded_key, uint32_t piece) {
+  std::string key = staged_key(keyspace, encoded_key);
+  key[home_of(encoded_key).size()] = '\xFE';
+  Encoder(key).u32(piece);
+  return key;
+}
+
+// Passes the fragments that have come just before `piece` to `visit`, from the last to the first.
+Status visit_fragments(Draft& draft, api::KeyspaceRef keyspace, std::string_view encoded_key, uint32_t piece,
+                       absl::FunctionRef<Status(const std::string& part_key, std::string fragment)> visit) {
+  for (; piece > 0 && draft.cluster_version() >= kVersion4; --piece) {
+    const std::string key = fragment_key(keyspace, encoded_key, piece - 1);
+    FLUX_TRY(std::optional<std::string> fragment, draft.get_raw(engine::Family::kParts, key));
+    if (!fragment) break;
+    FLUX_RETURN_IF_ERROR(visit(key, *std::move(fragment)));
+  }
+  return {};
+}
+
+// Returns the contents of a piece behind its fragments; nothing if it has none.
+Result<std::string> join_fragments(Draft& draft, api::KeyspaceRef keyspace, std::string_view encoded_key,
+                                   const api::Load& last) {
+  std::vector<std::string> fragments;
+  size_t bytes = last.contents.size();
+  FLUX_RETURN_IF_ERROR(visit_fragments(draft, keyspace, encoded_key, last.piece, [&](const auto&, std::string each) {
+    bytes += fragments.emplace_back(std::move(each)).size();
+    return check_string_size(bytes, api::kLargeRequestBytesMax);
+  }));
+  std::string joined;
+  if (fragments.empty()) return joined;
+  joined.reserve(bytes);
+  for (; !fragments.empty(); fragments.pop_back()) joined += fragments.back();
+  joined += last.contents;
+  return joined;
+}
+
 Status tell(api::CommandResult& result, api::Load::Outcome outcome) {
   result.integer = static_cast<int64_t>(outcome);
   result.applied = outcome == api::Load::Outcome::kStored || outcome == api::Load::Outcome::kStaged;
@@ -51,6 +88,8 @@ Status Executor::apply_load(const api::Load& command, Version version, api::Comm
   if (is_exact && (command.version == Version() || command.version > kLoadedVersionMax)) {
     return invalid_argument("the version of a loaded key is out of range");
   }
+  if (command.is_fragment && (command.is_last || command.contents.empty()))
+    return invalid_argument("a fragment of a value must have bytes, and another piece after it");
   encode_key(command.key);
   if (command.piece != 0 || !command.is_last) return load_piece(command, version, result);
   FLUX_TRY(const Current now, current(key_));
@@ -85,30 +124,47 @@ Status Executor::load_piece(const api::Load& command, Version version, api::Comm
   if (is_ours && command.piece < staged->next_piece) return tell(result, kStaged);  // it came twice
   if (command.piece != (is_ours ? staged->next_piece : 0)) return tell(result, kBroken);
   const Record before = staged ? staged->record() : Record();
+  const auto erase_fragments = [&] {
+    return visit_fragments(state_.draft, keyspace_, key_, staged ? staged->next_piece : 0,
+                           [&](const std::string& key, auto) { return state_.draft.erase_part(key_, key), Status(); });
+  };
   const auto discard = [&] {
     if (staged) state_.draft.erase_part(key_, place);
     if (before.is_spread) state_.draft.erase_parts(key_, parts_prefix(key_, before));
+    return erase_fragments();
+  };
+  const auto stage = [&](const Record& head) {
+    const Staged next{command.attempt, command.piece + 1, head.is_spread, std::string(head.value), command.type};
+    return state_.draft.put_part(key_, place, write_fields(next)), tell(result, kStaged);
   };
   FLUX_TRY(const Current now, current(key_));
-  if (const auto obstacle = obstacle_to(command, now)) return discard(), tell(result, *obstacle);
+  if (const auto obstacle = obstacle_to(command, now)) {
+    FLUX_RETURN_IF_ERROR(discard());
+    return tell(result, *obstacle);
+  }
+  if (command.is_fragment) {
+    if (!is_ours) FLUX_RETURN_IF_ERROR(discard());
+    state_.entry.written_bytes += command.contents.size();
+    state_.draft.put_part(key_, fragment_key(keyspace_, key_, command.piece), command.contents);
+    return stage(is_ours ? before : Record());
+  }
+  FLUX_TRY(const std::string joined, join_fragments(state_.draft, keyspace_, key_, command));
   types::Context context = new_context();
   context.packed_string_bytes_max = types::kPackedStringBytesMax;  // each piece would copy all earlier ones
   context.lists_string_edits = false;                              // no feed sees a piece
+  // If only fragments have come, there is no head yet.
+  const bool has_head = is_ours && (joined.empty() || !before.value.empty());
   const std::unique_ptr<types::Value> value =
-      types::Value::open(command.type, context, key_, is_ours ? &before : nullptr);
-  value->import_piece(command.contents);
+      types::Value::open(command.type, context, key_, has_head ? &before : nullptr);
+  value->import_piece(joined.empty() ? command.contents : joined);
   FLUX_RETURN_IF_ERROR(context.failure);
   const std::optional<Record> built = value->finish();
   FLUX_RETURN_IF_ERROR(context.failure);
   if (!built) return invalid_argument("a collection needs an element");
   state_.entry.written_bytes += command.contents.size();
-  if (!is_ours) discard();
-  const Staged next{.attempt = command.attempt,
-                    .next_piece = command.piece + 1,
-                    .is_spread = built->is_spread,
-                    .head = std::string(built->value),
-                    .type = command.type};
-  if (!command.is_last) return state_.draft.put_part(key_, place, write_fields(next)), tell(result, kStaged);
+  if (!is_ours) FLUX_RETURN_IF_ERROR(discard());
+  if (!joined.empty()) FLUX_RETURN_IF_ERROR(erase_fragments());
+  if (!command.is_last) return stage(*built);
   state_.draft.erase_part(key_, place);
   Record record = *built;
   record.version = command.mode == api::Load::Mode::kExact ? command.version : version;

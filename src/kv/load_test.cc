@@ -1,6 +1,7 @@
 // Goal: a loaded key is whole or absent, on both engines, and no piece outlives its collection.
 #include <gtest/gtest.h>
 
+#include "api/elements.h"
 #include "api/errors.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/testing/shard_group.h"
@@ -103,6 +104,49 @@ TEST_F(LoadTest, collection_appears_with_its_last_piece) {
   EXPECT_EQ(piece(8, 0, false, Mode::kReplace), kStaged);
   EXPECT_EQ(piece(8, 1, true, Mode::kReplace), kStored);
   EXPECT_EQ(parts(), 400U);
+}
+
+TEST_F(LoadTest, fragments_join_the_next_piece_and_leave_nothing) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion4}));
+  std::string pairs;
+  Encoder(pairs).bytes("name"), Encoder(pairs).bytes(std::string(100, 'v'));
+  const auto send = [&](uint64_t attempt, uint32_t number, std::string_view bytes, bool is_fragment) {
+    return load({.type = api::ValueType::kHash,
+                 .is_last = false,
+                 .piece = number,
+                 .attempt = attempt,
+                 .contents = bytes,
+                 .is_fragment = is_fragment});
+  };
+  for (const uint32_t number : {0U, 1U, 2U}) EXPECT_EQ(send(7, number, "given up", true), kStaged);
+  EXPECT_EQ(send(8, 0, std::string_view(pairs).substr(0, 3), true), kStaged);
+  EXPECT_EQ(parts(), 2U);
+  for (int twice = 0; twice < 2; ++twice) EXPECT_EQ(send(8, 1, std::string_view(pairs).substr(3, 40), true), kStaged);
+  group.reload();
+  EXPECT_EQ(send(8, 2, std::string_view(pairs).substr(43), false), kStaged);
+  EXPECT_EQ(piece(8, 3, true), kStored);
+  EXPECT_EQ(parts(), 201U);
+}
+
+TEST_F(LoadTest, only_version_4_stores_an_element_in_segments) {
+  const std::string large(api::kValueBytesMax + 1, 'v');
+  const api::Load list{.mode = Mode::kReplace, .type = api::ValueType::kList};
+  const std::string element = api::write_strings(std::array<std::string_view, 1>{large});
+  const std::string field = api::write_strings(std::array<std::string_view, 2>{"name", large});
+  const auto parts_after = [&](api::Load command, std::string_view contents) {
+    command.contents = contents;
+    EXPECT_EQ(load(command), kStored);
+    return parts();
+  };
+  ASSERT_TRUE(group.did(SetVersion{kVersion3}));
+  EXPECT_EQ(parts_after(list, element), 1U);
+  EXPECT_EQ(group.run(api::HashPut{.key = high_key(1), .pairs = field}).code, ErrorCode::kTooLarge);
+  ASSERT_TRUE(group.did(SetVersion{kVersion4}));
+  EXPECT_EQ(parts_after(list, element), 17U);
+  EXPECT_EQ(parts_after({.mode = Mode::kReplace, .type = api::ValueType::kHash}, field), 18U);
+  const std::string small = api::write_strings(std::array<std::string_view, 2>{"name", "v"});
+  EXPECT_EQ(group.run(api::HashPut{.key = key, .pairs = small}).code, ErrorCode::kOk);
+  EXPECT_EQ(parts(), 1U);
 }
 
 TEST_F(LoadTest, pieces_that_are_given_up_leave_nothing) {

@@ -30,7 +30,7 @@ Result<T> read_arguments(const api::Query& query) {
 
 std::string one_number(auto number) { return write_fields(api::Numbers(1, static_cast<int64_t>(number))); }
 
-Status check_answer_size(size_t bytes, size_t bytes_max = api::kAnswerBytesMax) {
+Status check_answer_size(size_t bytes, size_t bytes_max) {
   if (bytes <= bytes_max) return {};
   return {ErrorCode::kTooLarge,
           fmt::format("the reply would have more than {} MiB; ask for fewer fields", bytes_max / 1_MiB)};
@@ -50,7 +50,7 @@ Result<std::string> values_of(const Hash& hash, const api::Query& query, const a
 }
 
 // A page ends only between places, because the cursor cannot tell the fields of one place apart.
-Result<std::string> page_of(const Hash& hash, const api::Query& query) {
+Result<std::string> page_of(const Hash& hash, const api::Query& query, const api::SizeLimits& limits) {
   FLUX_TRY(const api::HashScan scan, read_arguments<api::HashScan>(query));
   if (scan.pattern && scan.pattern->size() > kPatternBytesMax) {
     return invalid_argument(fmt::format("the pattern is over the limit of {} bytes", kPatternBytesMax));
@@ -69,10 +69,10 @@ Result<std::string> page_of(const Hash& hash, const api::Query& query) {
     ++seen;
     last = place;
     if (!scan.pattern || glob_match(*scan.pattern, name)) Encoder(pairs).bytes(name), Encoder(pairs).bytes(value);
-    return pairs.size() <= api::kAnswerBytesMax;
+    return pairs.size() <= limits.piece_bytes();
   };
   FLUX_RETURN_IF_ERROR(hash.walk(hash.is_spread() ? static_cast<uint32_t>(scan.cursor) : 0, take_field));
-  FLUX_RETURN_IF_ERROR(check_answer_size(pairs.size()));
+  FLUX_RETURN_IF_ERROR(check_answer_size(pairs.size(), limits.piece_bytes()));
   return write_fields(std::to_string(next)) + pairs;
 }
 
@@ -133,7 +133,7 @@ Result<std::string> ask_hash(const Hash& hash, const api::Query& query, const ap
     case Aspect::kHashPairs:
       return hash.list(Hash::Listed::kPairs, limits.answer_bytes);
     case Aspect::kHashScan:
-      return page_of(hash, query);
+      return page_of(hash, query, limits);
     case Aspect::kHashSample:
       return sample_of(hash, query, limits);
     default:
@@ -173,7 +173,8 @@ Result<std::string> ask_any(types::Context& context, types::Value& value, const 
   if (query.aspect == Aspect::kContents) return types::contents_of(context, value, context.limits().answer_bytes);
   std::string contents;
   const std::string cursor = value.export_piece(query.arguments, kPieceBytes, contents);
-  if (contents.size() > api::kReadBytesMax) return check_answer_size(contents.size());
+  FLUX_RETURN_IF_ERROR(
+      check_answer_size(contents.size(), std::max(api::kReadBytesMax, context.limits().piece_bytes() + kPieceBytes)));
   return write_fields(cursor) + contents;
 }
 

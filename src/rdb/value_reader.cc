@@ -223,7 +223,9 @@ std::string_view excess_of(size_t key_bytes, uint8_t type, const PieceMaker& pie
   if (key_bytes > kCollectionKeyBytesMax) return "a collection whose key has more than 63 KiB";
   if (key_bytes + pieces.name_bytes_max() > api::kKeyBytesMax)
     return "a hash whose key and field name have more than 64 KiB";
-  return pieces.element_bytes_max() > api::kValueBytesMax ? "a collection with an element of more than 16 MiB" : "";
+  return pieces.element_bytes_max() > api::kSizeLimits.element_bytes
+             ? "a collection with an element of more than 128 MiB"
+             : "";
 }
 
 }  // namespace flux::rdb

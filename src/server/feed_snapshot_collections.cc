@@ -11,7 +11,7 @@
 namespace flux::server {
 namespace {
 
-// Most collections are small, so several share the wait for a quorum. Each answer has up to api::kAnswerBytesMax.
+// Most collections are small, so several share the wait for a quorum.
 constexpr size_t kCollectionsAtOnce = 8;
 constexpr uint64_t kHashPageFields = 1'000;
 constexpr int kListAttemptsMax = 3;
@@ -75,6 +75,8 @@ Status CollectionReader::take(Collection& collection, const api::ReadReply& repl
   }
   FLUX_RETURN_IF_ERROR(reply.status);
   const api::Item& item = reply.items[0];
+  // As for a large string, the reader learns only that it must read the key.
+  if (item.value.size() > api::kRequestBytesMax) return give_up(collection), Status();
   FLUX_TRY(const api::Strings strings, api::read_strings(item.value));
   if (strings.empty()) return {ErrorCode::kCorruption, "a page of a collection has no cursor"};
   newest_ = std::max(newest_, item.version);

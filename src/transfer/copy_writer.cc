@@ -46,7 +46,10 @@ Result<api::SessionRef> CopyWriter::next_in_session() {
 Result<size_t> CopyWriter::send(std::span<const Translated> writes, api::SessionRef session) {
   std::vector<api::Command> commands;
   std::vector<size_t> ends;  // of the writes, among the commands
+  size_t bytes = 0;
   for (const Translated& write : writes) {
+    if (!api::fits_log(bytes += write.request.size()))
+      return Status(ErrorCode::kTooLarge, "a command of the source is larger than an entry of the log");
     FLUX_RETURN_IF_ERROR(api::decode_commands(write.request, commands));
     ends.push_back(commands.size());
   }

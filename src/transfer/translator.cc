@@ -109,8 +109,9 @@ Result<Translated> Translator::translate_write(commands::Arguments words) {
   if (command == nullptr || !command->takes(words)) {
     return cannot_follow(words, "FluxKV does not have this command");
   }
-  if (std::ranges::any_of(words, [](std::string_view word) { return word.size() > api::kValueBytesMax; })) {
-    return cannot_follow(words, "an argument has more than 16 MiB");
+  const auto is_too_large = [](std::string_view word) { return word.size() > api::kSizeLimits.element_bytes; };
+  if (std::ranges::any_of(words, is_too_large)) {
+    return cannot_follow(words, "an argument has more than 128 MiB");
   }
   keyspace_name_ = commands::keyspace_name(std::to_string(database_));
   result_ = {};

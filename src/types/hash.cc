@@ -12,24 +12,18 @@ namespace flux::types {
 namespace {
 
 constexpr char kFieldTag = 'f';
-constexpr char kHasDeadlineFlag = 1;
+constexpr char kSegmentTag = 'g';
+constexpr uint8_t kHasDeadlineFlag = 1;
+constexpr uint8_t kHasSegmentsFlag = 2;
 constexpr size_t kHeadNumbersBytes = 8;  // of a packed hash
 
 uint32_t place_of_field(std::string_view name) { return crc32c(name); }
 
-std::string key_at_place(std::string key, uint32_t place, std::string_view name) {
-  key.push_back(kFieldTag);
+std::string key_at_place(std::string key, uint32_t place, std::string_view name, char tag = kFieldTag) {
+  key.push_back(tag);
   Encoder(key).u32(__builtin_bswap32(place));
   key.append(name);
   return key;
-}
-
-Result<Hash::Field> read_field(std::string_view part) {
-  if (part.starts_with('\0')) return Hash::Field{.value = part.substr(1)};
-  if (!part.starts_with(kHasDeadlineFlag) || part.size() <= sizeof(uint64_t)) {
-    return Status(ErrorCode::kUnsupported, "a field of a hash has flags that this version does not know");
-  }
-  return Hash::Field{part.substr(1 + sizeof(uint64_t)), WallMillis(get_fixed_at<uint64_t>(part.data() + 1))};
 }
 
 std::string deadline_element(WallMillis deadline, std::string_view name) {
@@ -43,6 +37,18 @@ WallMillis deadline_of_element(std::string_view element) {
 }
 
 }  // namespace
+
+Result<StoredField> read_field(std::string_view part) {
+  if (part.starts_with('\0')) return StoredField{.value = part.substr(1)};
+  Decoder decoder(part);
+  const uint8_t flags = decoder.u8();
+  const WallMillis deadline = (flags & kHasDeadlineFlag) != 0 ? WallMillis(decoder.u64()) : kNever;
+  const StoredField field = (flags & kHasSegmentsFlag) != 0 ? StoredField{{}, deadline, decoder.u32()}
+                                                            : StoredField{decoder.raw(decoder.remaining()), deadline};
+  if (decoder.done() && flags <= (kHasDeadlineFlag | kHasSegmentsFlag) && field.bytes <= api::kStringBytesMax)
+    return field;
+  return Status(ErrorCode::kUnsupported, "a field of a hash has flags that this version does not know");
+}
 
 Hash::Hash(Context& context, std::string_view encoded_key, const Record* record)
     : Value(context, record), key_(encoded_key) {
@@ -112,20 +118,41 @@ std::string field_key(std::string parts_prefix, std::string_view name) {
   return key_at_place(std::move(parts_prefix), place_of_field(name), name);
 }
 
-Result<std::optional<Hash::Field>> Hash::find_stored(std::string_view name) const {
+std::string Hash::segment_key(std::string_view name, size_t number) const {
+  std::string key = key_at_place(home_of(key_) + generation_, place_of_field(name), name, kSegmentTag);
+  Encoder(key).u16(__builtin_bswap16(static_cast<uint16_t>(number)));
+  return key;
+}
+
+Result<Hash::Field> Hash::join(std::string_view name, const StoredField& field, std::string& buffer) const {
+  if (field.segments() == 0) return Field{field.value, field.deadline};
+  buffer.clear();
+  buffer.reserve(field.bytes);
+  std::string segment;
+  for (size_t number = 0; number < field.segments(); ++number) {
+    FLUX_TRY(const bool exists, context().store.get_part(segment_key(name, number), segment));
+    if (exists) buffer += segment;
+  }
+  if (buffer.size() != field.bytes) return Status(ErrorCode::kCorruption, "a field of a hash lacks some of its value");
+  return Field{buffer, field.deadline};
+}
+
+Result<std::optional<StoredField>> Hash::find_stored(std::string_view name) const {
   if (!is_spread()) {
     FLUX_TRY(const PackedField field, find_packed(name));
-    return field.size > 0 ? std::optional(Field{.value = field.value}) : std::nullopt;
+    return field.size > 0 ? std::optional(StoredField{.value = field.value}) : std::nullopt;
   }
   FLUX_TRY(const bool exists, context().store.get_part(part_key(place_of_field(name), name), part_));
-  if (!exists) return std::optional<Field>();
-  FLUX_TRY(const Field field, read_field(part_));
+  if (!exists) return std::optional<StoredField>();
+  FLUX_TRY(const StoredField field, read_field(part_));
   return std::optional(field);
 }
 
 Result<std::optional<Hash::Field>> Hash::find(std::string_view name) const {
-  FLUX_TRY(const std::optional<Field> field, find_stored(name));
-  return field && field->deadline > context().now ? field : std::nullopt;
+  FLUX_TRY(const std::optional<StoredField> stored, find_stored(name));
+  if (!stored || stored->deadline <= context().now) return std::optional<Field>();
+  FLUX_TRY(const Field field, join(name, *stored, part_));
+  return std::optional(field);
 }
 
 Result<std::optional<std::string_view>> Hash::get(std::string_view name) const {
@@ -149,11 +176,16 @@ Status Hash::walk_fields(uint32_t from, absl::FunctionRef<bool(uint32_t, std::st
   const std::string prefix = home_of(key_) + generation_ + kFieldTag;
   Status status;
   const auto take_part = [&](std::string_view key, std::string_view part) {
-    const Result<Field> field = read_field(part);
-    if (!field.ok()) return status = field.status(), false;
+    const Result<StoredField> stored = read_field(part);
+    if (!stored.ok()) return status = stored.status(), false;
+    if (stored->deadline <= context().now) return true;
     Decoder decoder(key.substr(prefix.size()));
     const uint32_t place = __builtin_bswap32(decoder.u32());
-    return field->deadline <= context().now || visit(place, decoder.raw(decoder.remaining()), *field);
+    const std::string_view name = decoder.raw(decoder.remaining());
+    if (stored->segments() == 0) return visit(place, name, {stored->value, stored->deadline});
+    std::string joined;
+    const Result<Field> field = join(name, *stored, joined);
+    return field.ok() ? visit(place, name, *field) : (status = field.status(), false);
   };
   FLUX_RETURN_IF_ERROR(context().store.walk_parts(part_key(from, {}), api::after_prefix(prefix), take_part));
   return status;
@@ -221,24 +253,25 @@ Status Hash::check(std::string_view name, std::string_view value) const {
             fmt::format("the name of a field is over the limit of {} bytes, which in a range keyspace includes the key",
                         api::kKeyBytesMax)};
   }
-  return check_string_size(value.size());
+  return check_string_size(value.size(), context().limits().element_bytes);
 }
 
 Result<bool> Hash::set(std::string_view name, std::string_view value, WallMillis deadline) {
   PackedField field;
-  std::optional<Field> old;
+  std::optional<StoredField> old;
   if (is_spread()) {
     FLUX_TRY(old, find_stored(name));
   } else {
     FLUX_TRY(field, find_packed(name));
-    if (field.size > 0) old = Field{.value = field.value};
+    if (field.size > 0) old = StoredField{.value = field.value};
   }
   count_ += old ? 0U : 1U;
-  bytes_ = (old ? bytes_ - old->value.size() : bytes_ + name.size()) + value.size();
+  bytes_ = (old ? bytes_ - old->bytes : bytes_ + name.size()) + value.size();
   const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
                          std::max(name.size(), value.size()) <= kPackedTextBytesMax && deadline == kNever;
   if (!is_spread() && !fits_head) FLUX_RETURN_IF_ERROR(spread());
   if (is_spread()) {
+    if (old) erase_segments(name, *old);
     put_part(name, {value, deadline});
   } else {
     const std::string_view pair[] = {name, value};
@@ -260,15 +293,15 @@ Status Hash::check_pairs(std::span<const std::string_view> pairs) const {
 }
 
 Status Hash::check_named(std::span<const std::string_view> words, size_t width) const {
-  const uint64_t largest = std::min<uint64_t>(bytes_, api::kValueBytesMax);
+  const uint64_t largest = std::min<uint64_t>(bytes_, context().limits().element_bytes);
   uint64_t bytes = 0;
   for (size_t i = 0; bytes + (words.size() - i) / width * largest > api::kEntryWrittenBytesMax; i += width) {
     if (bytes > api::kEntryWrittenBytesMax) {
       return {ErrorCode::kTooLarge,
               fmt::format("the fields that one command names have at most {} MiB", api::kEntryWrittenBytesMax / 1_MiB)};
     }
-    FLUX_TRY(const std::optional<Field> field, find_stored(words[i]));
-    bytes += field ? field->value.size() : 0;
+    FLUX_TRY(const std::optional<StoredField> field, find_stored(words[i]));
+    bytes += field ? field->bytes : 0;
   }
   return {};
 }
@@ -289,9 +322,10 @@ Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
 }
 
 Result<bool> Hash::erase(std::string_view name) {
-  FLUX_TRY(const std::optional<Field> old, find(name));
-  if (old) FLUX_RETURN_IF_ERROR(erase_stored(name, *old));
-  return old.has_value();
+  FLUX_TRY(const std::optional<StoredField> old, find_stored(name));
+  if (!old || old->deadline <= context().now) return false;
+  FLUX_RETURN_IF_ERROR(erase_stored(name, *old));
+  return true;
 }
 
 Result<uint64_t> Hash::erase_expired(uint64_t most) {
@@ -302,7 +336,7 @@ Result<uint64_t> Hash::erase_expired(uint64_t most) {
   }
   uint64_t erased = 0;
   for (const uint64_t before = bytes_; erased < names.size() && before - bytes_ < api::kCopiedBytesMax; ++erased) {
-    FLUX_TRY(const std::optional<Field> field, find_stored(names[erased]));
+    FLUX_TRY(const std::optional<StoredField> field, find_stored(names[erased]));
     if (!field) return Status(ErrorCode::kCorruption, "a hash has a deadline without its field");
     FLUX_RETURN_IF_ERROR(erase_stored(names[erased], *field));
   }
@@ -321,9 +355,10 @@ Result<uint64_t> Hash::move_deadlines_back(WallMillis late, uint64_t millis, uin
   uint64_t moved = 0;
   for (uint64_t bytes = 0; moved < std::min<uint64_t>(elements.size(), most) && bytes < api::kCopiedBytesMax; ++moved) {
     const std::string_view name = std::string_view(elements[moved]).substr(sizeof(uint64_t));
-    FLUX_TRY(const std::optional<Field> field, find_stored(name));
+    FLUX_TRY(const std::optional<StoredField> field, find_stored(name));
     if (!field) return Status(ErrorCode::kCorruption, "a hash has a deadline without its field");
-    const std::string value(field->value);
+    std::string value(field->value);
+    FLUX_RETURN_IF_ERROR(join(name, *field, value).status());
     bytes += value.size();
     FLUX_RETURN_IF_ERROR(set(name, value, WallMillis(field->deadline.value() - millis)).status());
   }
@@ -332,10 +367,11 @@ Result<uint64_t> Hash::move_deadlines_back(WallMillis late, uint64_t millis, uin
   return moved;
 }
 
-Status Hash::erase_stored(std::string_view name, const Field& field) {
+Status Hash::erase_stored(std::string_view name, const StoredField& field) {
   --count_;
-  bytes_ -= name.size() + field.value.size();
+  bytes_ -= name.size() + field.bytes;
   if (is_spread()) {
+    erase_segments(name, field);
     context().store.erase_part(key_, part_key(place_of_field(name), name));
   } else {
     FLUX_TRY(const PackedField packed_field, find_packed(name));
@@ -360,10 +396,21 @@ Status Hash::spread() {
 }
 
 void Hash::put_part(std::string_view name, Field field) {
-  std::string part(1, field.deadline != kNever ? kHasDeadlineFlag : '\0');
-  if (field.deadline != kNever) Encoder(part).u64(field.deadline.value());
+  const bool has_deadline = field.deadline != kNever, has_segments = context().needs_segments(field.value.size());
+  std::string part;
+  Encoder encoder(part);
+  encoder.u8((has_deadline ? kHasDeadlineFlag : 0) | (has_segments ? kHasSegmentsFlag : 0));
+  if (has_deadline) encoder.u64(field.deadline.value());
+  has_segments ? encoder.u32(static_cast<uint32_t>(field.value.size())) : encoder.raw(field.value);
   context().work_bytes += field.value.size();
-  context().store.put_part(key_, part_key(place_of_field(name), name), part.append(field.value));
+  context().store.put_part(key_, part_key(place_of_field(name), name), part);
+  for (size_t at = 0; has_segments && at < field.value.size(); at += kSegmentBytes)
+    context().store.put_part(key_, segment_key(name, at / kSegmentBytes), field.value.substr(at, kSegmentBytes));
+}
+
+void Hash::erase_segments(std::string_view name, const StoredField& field) {
+  for (size_t number = 0; number < field.segments(); ++number)
+    context().store.erase_part(key_, segment_key(name, number));
 }
 
 }  // namespace flux::types

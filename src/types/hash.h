@@ -3,7 +3,8 @@
 //
 //   packed elements  a list of pairs (api/elements.h), in the order in which the fields were added
 //   part key         ... | 'f' | place (4, big endian) | name
-//   part             flags (1) | deadline (8, if flags = 1) | the field's value
+//   part             flags (1) | deadline (8, with flag 1) | the field's value, or with flag 2 only its size (4)
+//   segment key      of such a value (record.h): ... | 'g' | place (4, big endian) | name | number (2, big endian)
 //   element          of the tree of deadlines: deadline (8, big endian) | name
 //
 // The first deadline spreads a hash. A field does not exist after its deadline, although its part stays until
@@ -25,6 +26,16 @@
 #include "types/value.h"
 
 namespace flux::types {
+
+// A field as its part has it.
+struct StoredField {
+  std::string_view value;  // empty if it has segments
+  WallMillis deadline = kNever;
+  size_t bytes = value.size();
+
+  size_t segments() const { return bytes == value.size() ? 0 : (bytes + kSegmentBytes - 1) / kSegmentBytes; }
+};
+Result<StoredField> read_field(std::string_view part);
 
 // Unlike other values, a hash passes changes of its parts to the store at once. So a command checks all that it can be
 // refused for before its first change. Errors are those of the engine, except where noted.
@@ -88,8 +99,10 @@ class Hash final : public Value {
   Tree& deadlines();
   uint64_t count_expired() const;
   // These also find the fields that have expired.
-  Result<std::optional<Field>> find_stored(std::string_view name) const;
-  Status erase_stored(std::string_view name, const Field& field);
+  Result<std::optional<StoredField>> find_stored(std::string_view name) const;
+  Status erase_stored(std::string_view name, const StoredField& field);
+  // The result points into `buffer` if the value has segments.
+  Result<Field> join(std::string_view name, const StoredField& field, std::string& buffer) const;
   Status walk_fields(uint32_t from,
                      absl::FunctionRef<bool(uint32_t place, std::string_view name, Field field)> visit) const;
 
@@ -106,7 +119,9 @@ class Hash final : public Value {
   void replace_packed(const PackedField& field, std::span<const std::string_view> pair);
   Status spread();
   std::string part_key(uint32_t place, std::string_view name) const;
+  std::string segment_key(std::string_view name, size_t number) const;
   void put_part(std::string_view name, Field field);
+  void erase_segments(std::string_view name, const StoredField& field);
 
   std::string_view key_;
   uint64_t count_ = 0;

@@ -8,6 +8,7 @@ namespace flux::types {
 namespace {
 
 constexpr size_t kTrailerBytes = kNumberBytes + 8;
+constexpr uint32_t kHasSegments = uint32_t{1} << 31;
 // A page grows by one item before it is split.
 constexpr size_t kPageCapacity = 1'500;
 
@@ -125,12 +126,22 @@ Item Pages::keep(std::string_view element, Cutting cutting, uint32_t place, std:
     return {};
   }
   if (element.size() <= cutting.bytes_max) return {.bytes = element};
-  Page rest;
-  rest.bytes() = element.substr(cutting.kept);
+  const bool has_segments = context_->needs_segments(element.size());
+  // The element may include a score, or the id and the names of an entry.
+  if (has_segments && element.size() > context_->limits().element_bytes + 32_KiB) {
+    context_->fail(check_string_size(element.size(), context_->limits().element_bytes));
+    return {};
+  }
   buffer = element.substr(0, cutting.kept);
   buffer.resize(cutting.kept + kNumberBytes);
-  put_number(buffer.data() + cutting.kept, add(std::move(rest)));
-  Encoder(buffer).u32(static_cast<uint32_t>(element.size()));
+  put_number(buffer.data() + cutting.kept, next_);
+  for (size_t at = cutting.kept, step = has_segments ? kSegmentBytes : element.size(); at < element.size();
+       at += step) {
+    Page rest;
+    rest.bytes() = element.substr(at, step);
+    add(std::move(rest));
+  }
+  Encoder(buffer).u32(static_cast<uint32_t>(element.size()) | (has_segments ? kHasSegments : 0));
   Encoder(buffer).u32(place);
   return {.bytes = buffer, .is_cut = true};
 }
@@ -140,16 +151,29 @@ std::string_view Pages::beginning_of(Item item) {
 }
 
 size_t Pages::size_of(Item item) {
-  return item.is_cut ? get_fixed_at<uint32_t>(trailer_of(item) + kNumberBytes) : item.bytes.size();
+  return item.is_cut ? get_fixed_at<uint32_t>(trailer_of(item) + kNumberBytes) & ~kHasSegments : item.bytes.size();
 }
 
 uint32_t Pages::place_of(Item cut) { return get_fixed_at<uint32_t>(trailer_of(cut) + kNumberBytes + 4); }
 
+void Pages::for_each_rest(Item cut, absl::FunctionRef<void(uint64_t, size_t)> visit) {
+  uint64_t number = get_number(trailer_of(cut));
+  size_t left = size_of(cut) - std::min(size_of(cut), beginning_of(cut).size());
+  const bool has_segments = (get_fixed_at<uint32_t>(trailer_of(cut) + kNumberBytes) & kHasSegments) != 0;
+  for (; has_segments && left > kSegmentBytes; left -= kSegmentBytes) visit(number++, kSegmentBytes);
+  visit(number, left);
+}
+
 std::string_view Pages::join(Item cut, std::string& buffer) {
-  const uint64_t number = get_number(trailer_of(cut));
-  const Part* const known = find_known(number);
-  known != nullptr ? void(buffer = known->page.bytes()) : get(number, buffer);
-  buffer.insert(0, beginning_of(cut));
+  bool is_first = true;
+  std::string segment;
+  for_each_rest(cut, [&](uint64_t number, size_t) {
+    std::string& bytes = is_first ? buffer : segment;
+    const Part* const known = find_known(number);
+    known != nullptr ? void(bytes = known->page.bytes()) : get(number, bytes);
+    if (std::exchange(is_first, false)) return void(buffer.insert(0, beginning_of(cut)));
+    if (!segment.empty()) buffer.reserve(size_of(cut)), buffer += segment;
+  });
   if (buffer.size() != size_of(cut)) fail_as_damaged();
   return buffer;
 }
@@ -163,10 +187,11 @@ int Pages::compare_cut(Item cut, std::string_view key) {
 
 void Pages::release(Item item) {
   if (!item.is_cut) return;
-  const uint64_t number = get_number(trailer_of(item));
-  Part* part = find_known(number);
-  if (part == nullptr) (part = &add_known(number))->stored_bytes = size_of(item) - beginning_of(item).size();
-  note_changed(number, *part) = {};
+  for_each_rest(item, [this](uint64_t number, size_t bytes) {
+    Part* part = find_known(number);
+    if (part == nullptr) (part = &add_known(number))->stored_bytes = bytes;
+    note_changed(number, *part) = {};
+  });
 }
 
 void Pages::flush() {
@@ -184,6 +209,8 @@ void Pages::flush() {
     if (!was_stored && (number >= kIndexed || number < kFirstNumber)) ++next_;  // for Summary::parts_ever
     context_->work_bytes += bytes.size();
     context_->store.put_page(key_, part_key(number), bytes);
+    // Pages that have got so much do not resume.
+    if (bytes.size() >= kSegmentBytes) std::string().swap(part->page.bytes());
   }
   changed_.clear();
   is_root_changed_ = false;

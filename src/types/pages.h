@@ -4,6 +4,8 @@
 //   in the head  largest (1) | [parts, next number, bytes (varints): if spread] | state (string) | the root page
 //   part key     ... | 0x10 if indexed + the bytes of the number (1) | the number, big endian
 //   cut item     the beginning of the element | the number of the part with its rest (6) | its size (4) | place (4)
+//
+// If the highest bit of the size is set, the rest is in segments (record.h), whose numbers follow each other.
 #pragma once
 
 #include <absl/container/inlined_vector.h>
@@ -102,6 +104,8 @@ class Pages {
   void get(uint64_t number, std::string& bytes);
   Page& note_changed(uint64_t number, Part& part);
   std::string_view part_key(uint64_t number);
+  // Calls `visit` with the number and the size of each part that has some of the rest of an item.
+  static void for_each_rest(Item cut, absl::FunctionRef<void(uint64_t number, size_t bytes)> visit);
   std::string_view join(Item cut, std::string& buffer);
   int compare_cut(Item cut, std::string_view key);
 

@@ -57,6 +57,10 @@ inline Status check_type(const Record* record, api::ValueType type) {
 // kTooLarge if no request or reply may have a string of this size.
 Status check_string_size(uint64_t bytes, uint64_t bytes_max = api::kValueBytesMax);
 
+// From cluster version 4 on, an element above api::kValueBytesMax is stored in *segments* of this size, because a log
+// entry must hold each part: in a transaction, and when a shard moves. Each fills an allocation of 1 MiB.
+inline constexpr size_t kSegmentBytes = 1'048'000;
+
 // The most that a home and the name of a field have together, and the most that a part key has.
 inline constexpr size_t kHomeAndNameBytesMax = api::kEncodedKeyBytesMax;
 inline constexpr size_t kPartKeyBytesMax = kHomeAndNameBytesMax + 32;

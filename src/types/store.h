@@ -81,6 +81,10 @@ struct Context {
   WallMillis stopped_at = {};       // the time of day, if `now` is 0 so that nothing expires
 
   const api::SizeLimits& limits() const { return store.limits(); }
+  // See kSegmentBytes.
+  bool needs_segments(size_t element_bytes) const {
+    return element_bytes > api::kValueBytesMax && store.cluster_version() >= kVersion4;
+  }
   bool ok() const { return failure.ok(); }
   void fail(Status why) {
     if (ok()) failure = std::move(why);

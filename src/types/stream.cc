@@ -78,12 +78,15 @@ void Stream::add(StreamId id, std::span<const std::string_view> pairs) {
     if (shape == 0 || i % 2 == 1) encoder.bytes(pairs[i]);
   }
   // A larger entry could never be read.
-  if (element.size() + pairs.size() > api::kValueBytesMax + 32_KiB)
-    return context().fail(check_string_size(UINT64_MAX));
+  if (element.size() + pairs.size() > context().limits().element_bytes + 32_KiB)
+    return context().fail(check_string_size(UINT64_MAX, context().limits().element_bytes));
   entries_.insert(size(), element);
   counters().last_id = id;
   ++counters().added;
-  if (is_heard()) note(api::HashEdit::Kind::kSet, id.text(), api::write_strings(pairs));
+  if (!is_heard()) return;
+  // The edits will be unlisted whatever bytes they get, so a very large entry needs no other copy.
+  if (element.size() > 2 * api::kHashEditsBytesMax) return note(api::HashEdit::Kind::kSet, id.text(), element);
+  note(api::HashEdit::Kind::kSet, id.text(), api::write_strings(pairs));
 }
 
 bool Stream::erase(StreamId id) {

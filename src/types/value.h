@@ -46,7 +46,9 @@ class Value {
   void enter(Context& context);
   bool is_heard() const { return is_heard_ && edits_.size() <= api::kHashEditsBytesMax; }
   void note(api::HashEdit::Kind kind, std::string_view name, std::string_view value = {}) {
-    if (is_heard()) append_fields(edits_, api::HashEdit{.kind = kind, .name = name, .value = value});
+    // One byte too many is enough to leave the edits unlisted.
+    constexpr size_t kNotedMax = api::kHashEditsBytesMax + 1;
+    if (is_heard()) append_fields(edits_, api::HashEdit{kind, name.substr(0, kNotedMax), value.substr(0, kNotedMax)});
   }
   // The strings of a piece. Fails if their number is no multiple of `each`.
   api::Strings read_piece(std::string_view contents, size_t each);

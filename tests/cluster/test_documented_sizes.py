@@ -5,9 +5,9 @@ from cluster import ROOT
 
 # page: its phrases, with the name of a constant in the place of each number
 PHRASES = {
-    "README.md": ["{kKeyBytesMax} for a key", "{kWholeStringBytesMax} for a value", "{kValueBytesMax} for an element",
+    "README.md": ["{kKeyBytesMax} for a key", "{kWholeStringBytesMax} for a value or an element",
                   "{kStringBytesMax} for a bitmap"],
-    "README.zh-CN.md": ["键最大 {kKeyBytesMax}", "值最大 {kWholeStringBytesMax}", "元素最大 {kValueBytesMax}",
+    "README.zh-CN.md": ["键最大 {kKeyBytesMax}", "值或集合类型的单个元素最大 {kWholeStringBytesMax}",
                         "位图最大 {kStringBytesMax}"],
     "docs/reference/limits.md": [
         "A key | {kKeyBytesMax}",
@@ -19,10 +19,10 @@ PHRASES = {
         "The values of one reply | {kReplyBytesMax}",
         "FLUX.SCAN | {kScanKeysMax} keys; it ends after {kScanBytesTarget}",
         "BITOP | {kCombinedBytesMax} for each source, {kCombinedSourcesBytesMax} together",
-        "A field | {kValueBytesMax} for its value, {kKeyBytesMax} for its name",
+        "A field | {kWholeStringBytesMax} for its value, {kKeyBytesMax} for its name",
         "HRANDFIELD returns | {kFieldsPerCommandMax}",
         "RENAME | {kFieldsPerCommandMax} fields and {copied_hash_bytes}",
-        "an entry with all its fields | {kValueBytesMax}",
+        "an entry with all its fields | {kWholeStringBytesMax}",
         "searches or stores | {kElementsPerCommandMax}",
         "RENAME | {kElementsPerCommandMax} elements and {copied_bytes}",
         "Blocked clients | {kWaitersMax}",

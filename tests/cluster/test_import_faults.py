@@ -78,7 +78,7 @@ def test_keys_beyond_the_limits_are_left_out_on_request_and_the_rest_is_cut_over
     with Source() as source, Cluster(1) as cluster:
         source.client.mset({"k" * 70_000: 1, "fits": 1})
         source.client.hset("long name", "n" * 70_000, 1)
-        source.client.rpush("large element", random.Random(1).randbytes(17 << 20))
+        source.client.rpush("large element", random.Random(1).randbytes(129 << 20))
         with Follow(cluster, source.address, "--skip-unsupported") as follow:
             follow.wait_caught_up()
             source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('SET', 'hidden', 1)", 0)

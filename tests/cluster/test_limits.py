@@ -166,7 +166,7 @@ def test_both_sides_of_each_limit_under_a_cap_on_memory():
         assert ask(packed(b"SET", b"page", largest)) == b"+OK\r\n"
         assert b"limit of 134217728" in ask(packed(b"SET", b"page", largest + b"!", b"EX", b"1"))
         assert b"limit of 167772160 bytes" in ask(packed(b"MSET", b"a", largest, b"b", largest))
-        assert b"limit of 16777216" in ask(packed(b"RPUSH", b"list", PAGE))
+        assert b"limit of 16777216" in ask(packed(b"PFADD", b"counter", PAGE))
         assert ask(b"MULTI\r\n") == b"+OK\r\n" and b"limit of" in ask(packed(b"SET", b"page", largest + b"!"))
         assert ask(b"EXEC\r\n").startswith(b"-EXECABORT")
         assert ask(b"SETBIT page 4294967295 1\r\n") == b":0\r\n" and ask(b"SET one 1\r\n") == b"+OK\r\n"

@@ -140,7 +140,9 @@ size_t WorkEstimate::bytes_of_fields(std::string_view key, std::string_view name
     const std::string_view name = decoder.bytes();
     const Result<bool> exists =
         parts.empty() ? false : engine_.get(engine::Family::kParts, types::field_key(parts, name), value);
-    bytes += std::max(coming, exists.ok() && *exists ? value.size() : 0);
+    const Result<types::StoredField> field =
+        exists.ok() && *exists ? types::read_field(value.view()) : types::StoredField();
+    bytes += std::max(coming, field.ok() ? field->bytes : 0);
   }
   return bytes;
 }

@@ -58,11 +58,14 @@ bool check_proxy(Session& session) {
   return false;
 }
 
-// Only a string or a message may be larger than an element. The store names the exact limit of each argument.
+// Only a string, an element or a message may be larger than one record. The store names the exact limit of each
+// argument.
 bool check_sizes(Session& session, Arguments arguments) {
   const Command& command = session.command();
   if (command.group == "string" || command.runs_script() || command.name == "restore") return true;
   if (command.publishes() && session.has_version(kVersion3)) return true;
+  constexpr std::string_view kCollections[] = {"hash", "list", "set", "sorted-set", "stream"};
+  if (std::ranges::count(kCollections, command.group) != 0 && session.has_version(kVersion4)) return true;
   const size_t largest = std::ranges::max(arguments, {}, &std::string_view::size).size();
   if (largest <= api::kValueBytesMax + 64_KiB) return true;
   session.reply_error(fmt::format("ERR value of {} bytes is over the limit of {}", largest, api::kValueBytesMax));
