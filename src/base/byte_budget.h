@@ -10,7 +10,8 @@ class ByteBudget {
  public:
   // Above `bytes_max`, each connection may have only a little.
   explicit ByteBudget(size_t bytes_max) : bytes_max_(bytes_max) {}
-  bool is_exceeded() const { return used_.load(std::memory_order_relaxed) > bytes_max_; }
+  size_t used() const { return used_.load(std::memory_order_relaxed); }
+  bool is_exceeded() const { return used() > bytes_max_; }
 
  private:
   friend class ByteShare;
