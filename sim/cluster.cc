@@ -248,7 +248,7 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
        .background = *host.background,
        .side_threads = std::vector<env::Executor*>(all.size(), host.side.get()),
        .entropy = world_.rng().next(),
-       .memory_used = [] { return kMemoryUsed; },
+       .memory_used = [&host](uint64_t) { return kMemoryUsed + host.filled_memory; },
        .fatal = [this, i](const Status& why) { failed(i, why); },
        .on_broadcast = [&host](size_t at, std::string_view message) { return host.doors->resp().receive(at, message); },
        .observer = &invariants_,

@@ -122,6 +122,8 @@ class Cluster {
   std::vector<size_t> members();
   Invariants& invariants() { return invariants_; }
   const Knobs& knobs() const { return knobs_; }
+  // Adds so many bytes to the memory that the node measures.
+  void set_filled_memory(size_t i, uint64_t bytes) { hosts_[i]->filled_memory = bytes; }
 
   // The status of all replicas on a running node.
   std::vector<api::GroupStatus> groups(size_t i);
@@ -169,6 +171,7 @@ class Cluster {
     std::deque<std::unique_ptr<env::testing::FakeFs>> images;
     Clock clock;
     NodeId id;
+    uint64_t filled_memory = 0;
     bool retired = false;
     bool damaged = false;
     bool is_upgraded = false;

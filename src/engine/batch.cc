@@ -7,6 +7,8 @@
 namespace flux::engine {
 namespace {
 
+constexpr size_t kKeptBytesMax = 4 << 20;
+
 std::string index_key(Family family, std::string_view key) {
   std::string out(1, static_cast<char>(family));
   out.append(key);
@@ -52,7 +54,8 @@ Batch::Change Batch::change(size_t i) const {
           .family = packed.family,
           .existed = packed.existed,
           .key = bytes.substr(packed.key_offset, packed.key_size),
-          .value = bytes.substr(packed.key_offset + packed.key_size, packed.value_size),
+          .value = packed.shared != 0 ? shared_[packed.shared - 1].view()
+                                      : bytes.substr(packed.key_offset + packed.key_size, packed.value_size),
           .keys = keys};
 }
 
@@ -75,6 +78,7 @@ Batch::Found Batch::find(Family family, std::string_view key, std::string_view& 
 bool Batch::overwrite(Family family, std::string_view key, std::string_view value) {
   std::string_view old;
   if (find(family, key, old) != Found::kPut || old.size() != value.size()) return false;
+  if (!shared_.empty() && changes_[last_change_.at(index_key(family, key))].shared != 0) return false;
   buffer_.replace(static_cast<size_t>(old.data() - buffer_.data()), old.size(), value);
   return true;
 }
@@ -82,7 +86,7 @@ bool Batch::overwrite(Family family, std::string_view key, std::string_view valu
 void Batch::put_again(Family family, std::string_view key, std::string_view value, Existed existed) {
   bring_index_up_to_date();
   const auto [found, is_new] = last_change_.try_emplace(index_key(family, key), changes_.size());
-  if (!is_new && (ranges_.empty() || ranges_.back() < found->second)) {
+  if (!is_new && !has_range_after(found->second)) {
     Packed& last = changes_[found->second];
     if (last.room > 0 && last.room >= value.size()) {
       last.value_size = static_cast<uint32_t>(value.size());
@@ -97,6 +101,19 @@ void Batch::put_again(Family family, std::string_view key, std::string_view valu
   buffer_.append(spare, '\0');
 }
 
+void Batch::put_shared(Family family, std::string_view key, SharedBytes value) {
+  bring_index_up_to_date();
+  const auto last = last_change_.find(index_key(family, key));
+  uint32_t shared = last == last_change_.end() || has_range_after(last->second) ? 0 : changes_[last->second].shared;
+  if (shared == 0) {
+    put(family, key, {});
+    shared_.emplace_back();
+    shared = changes_.back().shared = static_cast<uint32_t>(shared_.size());
+  }
+  shared_bytes_ += value.size() - shared_[shared - 1].size();
+  shared_[shared - 1] = std::move(value);
+}
+
 void Batch::bring_index_up_to_date() const {
   for (; indexed_ < changes_.size(); ++indexed_) {
     const Change one = change(indexed_);
@@ -109,6 +126,12 @@ void Batch::bring_index_up_to_date() const {
 }
 
 void Batch::clear() {
+  if (buffer_.capacity() > kKeptBytesMax || changes_.capacity() > kKeptBytesMax / sizeof(Packed)) [[unlikely]] {
+    std::string().swap(buffer_);
+    changes_ = std::vector<Packed>();
+  }
+  shared_.clear();
+  shared_bytes_ = 0;
   buffer_.clear();
   changes_.clear();
   last_change_.clear();

@@ -1,4 +1,4 @@
-// Changes that take effect together, in the order in which they were added. One buffer holds all keys and values.
+// Changes that take effect together, in the order in which they were added. One buffer holds the keys and values.
 //
 // find() returns what the batch would do to a key, so that a state machine that collects several commands in one batch
 // sees its own writes. Not thread-safe.
@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/bytes.h"
 #include "engine/family.h"
 
 namespace flux::engine {
@@ -58,11 +59,15 @@ class Batch {
   // value of the key, or a new place with room to grow. So the batch stays in proportion to its newest values.
   void put_again(Family family, std::string_view key, std::string_view value, Existed existed = Existed::kUnknown);
 
+  // Like put_again(), but the batch keeps the bytes of the value instead of a copy.
+  void put_shared(Family family, std::string_view key, SharedBytes value);
+
   bool empty() const { return changes_.empty(); }
   size_t size() const { return changes_.size(); }
   // Total size of keys and values.
-  size_t bytes() const { return buffer_.size(); }
+  size_t bytes() const { return buffer_.size() + shared_bytes_; }
   Change change(size_t i) const;
+  // Keeps only as much memory as an ordinary batch needs.
   void clear();
 
  private:
@@ -73,13 +78,17 @@ class Batch {
     size_t key_offset;  // the value follows the key, and the number of keys in a range follows the value
     uint32_t key_size;
     uint32_t value_size;
-    uint32_t room = 0;  // for the value, if put_again() has added it
+    uint32_t room = 0;    // for the value, if put_again() has added it
+    uint32_t shared = 0;  // 1 + the place of the value in shared_; 0: it is in the buffer
   };
   void add(Kind kind, Family family, Existed existed, std::string_view key, std::string_view value);
   void bring_index_up_to_date() const;
+  bool has_range_after(size_t change) const { return !ranges_.empty() && ranges_.back() > change; }
 
   std::string buffer_;
   std::vector<Packed> changes_;
+  std::vector<SharedBytes> shared_;
+  size_t shared_bytes_ = 0;
   // Built by find(): family and key -> the last change that names the key.
   mutable absl::flat_hash_map<std::string, size_t> last_change_;
   mutable std::vector<size_t> ranges_;  // changes that are kEraseRange

@@ -48,6 +48,20 @@ TEST(Batch, finds_the_last_change_of_a_key) {
   EXPECT_EQ(find(batch, "a"), "erased");
 }
 
+TEST(Batch, keeps_only_the_newest_shared_value_of_a_key) {
+  Batch batch;
+  batch.put_shared(Family::kData, "b", SharedBytes("first"));
+  batch.put_shared(Family::kData, "b", SharedBytes("two"));
+  EXPECT_FALSE(batch.overwrite(Family::kData, "b", "new"));
+  EXPECT_EQ(find(batch, "b"), "two");
+  EXPECT_EQ(std::pair(batch.size(), batch.bytes()), (std::pair<size_t, size_t>(1, 4)));
+  batch.erase_range(Family::kData, "a", "c");
+  batch.put_shared(Family::kData, "b", SharedBytes("again"));
+  EXPECT_EQ(find(batch, "b"), "again");
+  batch.put_again(Family::kData, "b", "small");
+  EXPECT_EQ(find(batch, "b"), "small");
+}
+
 TEST(Batch, finds_through_erased_ranges) {
   Batch batch;
   batch.put(Family::kData, "b", "1");

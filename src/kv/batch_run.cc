@@ -361,21 +361,18 @@ void BatchRun::on_change(Draft&, const Change& change) {
 // The owner of a key erases the parts of its old value by itself.
 void BatchRun::on_part_change(Draft&, const PartChange& change) {
   if (change.is_prefix) return;
-  if (const auto earlier = put_parts_.find(change.part_key); earlier != put_parts_.end()) {
-    std::string& bytes = effects_[earlier->second].value;
-    if (!change.value) {
-      put_parts_.erase(earlier);
-    } else {
-      effect_bytes_ += change.value->size() - bytes.size();
-      bytes = *change.value;
-      return;
-    }
+  auto earlier = put_parts_.find(change.part_key);
+  if (earlier == put_parts_.end() || !change.value) {
+    add_effect({.kind = change.value ? Effect::Kind::kPutPart : Effect::Kind::kErasePart,
+                .key = std::string(change.encoded_key),
+                .name = std::string(change.part_key)});
+    if (!change.value) return void(put_parts_.erase(change.part_key));
+    earlier = put_parts_.emplace(change.part_key, effects_.size() - 1).first;
   }
-  if (change.value) put_parts_.emplace(change.part_key, effects_.size());
-  add_effect({.kind = change.value ? Effect::Kind::kPutPart : Effect::Kind::kErasePart,
-              .key = std::string(change.encoded_key),
-              .name = std::string(change.part_key),
-              .value = std::string(change.value.value_or(""))});
+  Effect& effect = effects_[earlier->second];
+  effect_bytes_ += change.value->size() - effect.value.size() - effect.shared_value.size();
+  effect.value = change.shared.empty() ? *change.value : std::string_view();
+  effect.shared_value = change.shared;
 }
 
 // --- The store of a script -------------------------------------------------------------------------------------------

@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "api/feed.h"
+#include "base/bytes.h"
 #include "base/hlc.h"
 #include "kv/record_format.h"
 
@@ -31,6 +32,7 @@ struct PartChange {
   std::string_view part_key;
   bool is_prefix = false;                 // all parts whose keys begin with `part_key` are erased
   std::optional<std::string_view> value;  // none: the part is erased
+  SharedBytes shared = {};                // if not empty, it has the value, and a sink may keep it
 };
 
 // Called while a command is applied, before the change is in the draft. May add to the draft, but only to families

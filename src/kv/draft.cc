@@ -280,8 +280,21 @@ void Draft::tell_part(std::string_view encoded_key, std::string_view part_key, b
   }
 }
 
+// The sink of a transaction over groups keeps each part, so a large value would be here twice.
+inline bool Draft::share_part(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
+  constexpr size_t kSharedBytesMin = 2_KiB;
+  if (!generations_of_ || value.size() < kSharedBytesMin) return false;
+  const SharedBytes bytes{std::string(value)};
+  sinks_.front()->on_part_change(*this,
+                                 {.encoded_key = encoded_key, .part_key = part_key, .value = value, .shared = bytes});
+  batch_.put_shared(Family::kParts, part_key, bytes);
+  fresh_parts_.emplace(part_key);
+  return true;
+}
+
 void Draft::put_part(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
   meter().count_record(value.size());
+  if (share_part(encoded_key, part_key, value)) return;
   tell_part(encoded_key, part_key, false, value);
   batch_.put(Family::kParts, part_key, value);
   fresh_parts_.emplace(part_key);
@@ -289,6 +302,7 @@ void Draft::put_part(std::string_view encoded_key, std::string_view part_key, st
 
 void Draft::put_page(std::string_view encoded_key, std::string_view part_key, std::string_view value) {
   meter().count_record(value.size());
+  if (share_part(encoded_key, part_key, value)) return;
   tell_part(encoded_key, part_key, false, value);
   if (may_put_now() && engine_.put_now(Family::kParts, part_key, value, Existed::kUnknown)) return;
   batch_.put_again(Family::kParts, part_key, value);
@@ -461,6 +475,7 @@ void Draft::drop() {
 inline void Draft::begin() {
   batch_.clear();
   if (!fresh_parts_.empty()) fresh_parts_.clear();
+  if (record_.capacity() > kPieceBytes) std::string().swap(record_);
   reset_counts();
 }
 

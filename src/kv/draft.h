@@ -181,6 +181,8 @@ class Draft final : public types::Store {
             bool keeps_parts = false);
   void tell_part(std::string_view encoded_key, std::string_view part_key, bool is_prefix,
                  std::optional<std::string_view> value = {});
+  // Returns whether it has put the part, and told the sink.
+  bool share_part(std::string_view encoded_key, std::string_view part_key, std::string_view value);
   // Erases the parts of `old` that `record`, which may be null, does not take over.
   void release_parts(std::string_view encoded_key, const Record& old, const Record* record);
   void erase_part_keys(std::string_view low, std::string_view high);

@@ -21,7 +21,13 @@ class ShareWriter {
 
   void add(const Effect& effect);
   std::string_view share() const { return share_; }
-  std::vector<std::string> take_pieces() { return std::move(pieces_); }
+  size_t piece_count() const { return pieces_.size(); }
+  // Takes the oldest piece. REQUIRES: there is another one, or no effect follows.
+  std::string take_piece() {
+    std::string piece = std::move(pieces_.front());
+    pieces_.erase(pieces_.begin());
+    return piece;
+  }
 
  private:
   const size_t piece_bytes_;

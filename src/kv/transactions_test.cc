@@ -96,7 +96,8 @@ class PreparedSteps : public Steps {
     locked = lock(batch(1), "a");
     lock(batch(1), "b");
     for (const char* const key : {"a", "b"}) writer.add(read_effects(sets(key, "new", locked + 5)).value().front());
-    pieces = writer.take_pieces();
+    pieces.clear();
+    while (writer.piece_count() > 0) pieces.push_back(writer.take_piece());
   }
   bool prepare(uint64_t number) { return step(Prepare{batch(1), locked, number, pieces.at(number)}).applied; }
   bool commit() { return finish(batch(1), locked, locked + 5, writer.share()); }
@@ -156,7 +157,7 @@ TEST(ShareWriter, keeps_a_flush_in_the_share_at_its_place) {
   for (const std::vector<Effect> share = *read_effects(writer.share()); const Effect& each : share)
     kinds.push_back(each.kind);
   EXPECT_THAT(kinds, ElementsAre(Effect::Kind::kPrepared, Effect::Kind::kClear, Effect::Kind::kPrepared));
-  EXPECT_EQ(read_effects(writer.take_pieces().at(0))->size(), 2);
+  EXPECT_EQ(read_effects(writer.take_piece())->size(), 2);
 }
 
 TEST_F(Steps, T06_a_decide_of_another_term_commits_nothing) {

@@ -8,6 +8,7 @@
 #include "api/errors.h"
 #include "base/format_versions.h"
 #include "base/overloaded.h"
+#include "base/portion.h"
 #include "base/probe.h"
 #include "kv/collection_format.h"
 #include "kv/prepared_effects.h"
@@ -24,6 +25,7 @@ constexpr size_t kFetchedBytesTarget = 4_MiB;
 constexpr size_t kSmallValueBytes = 256;
 // A collection of this size comes with its head.
 constexpr size_t kSmallCollectionBytes = 32_KiB;
+constexpr size_t kUnwrittenBytesMax = 2_MiB;
 // Versions go on from a commit: beyond this limit they could run out.
 constexpr Version kCommitVersionMax{UINT64_MAX / 2};
 
@@ -321,7 +323,11 @@ Status TxnParticipant::apply_finish(const Finish& step, api::CommandResult& resu
     state_.feeds.begin_commit(state_.draft, place, state_.last_version, step.time.clock);
     FLUX_RETURN_IF_ERROR(state_.write_draft());
   }
-  FLUX_RETURN_IF_ERROR(prepared.take_all(effects, [&](const Effect& effect) { return apply_effect(effect, place); }));
+  FLUX_RETURN_IF_ERROR(prepared.take_all(effects, [&](const Effect& effect) {
+    // The pieces leave the engine as their effects enter it.
+    if (state_.draft.unwritten_bytes() >= portion(kUnwrittenBytesMax)) FLUX_RETURN_IF_ERROR(state_.write_draft());
+    return apply_effect(effect, place);
+  }));
   return is_fed ? state_.feeds.end_commit(state_.draft, state_.engine) : Status();
 }
 

@@ -18,6 +18,7 @@
 #include "api/index.h"
 #include "api/keyspace.h"
 #include "api/kv_service.h"
+#include "base/bytes.h"
 #include "base/fields.h"
 #include "base/hlc.h"
 
@@ -140,6 +141,7 @@ struct Effect {
   std::string name;   // of the part, or of the event
   std::string value;  // the record or the part
   std::string edits;
+  SharedBytes shared_value = {};  // while a batch runs, it may stand for `value`
   static void fields(auto& self, auto& io) {
     io(self.kind, self.cause, self.version, self.key, self.name, self.value, self.edits);
   }

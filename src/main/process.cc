@@ -3,8 +3,6 @@
 #include <fmt/core.h>
 #ifdef FLUX_JEMALLOC
 #include <jemalloc/jemalloc.h>
-#else
-#include <sanitizer/allocator_interface.h>
 #endif
 #include <pthread.h>
 #include <unistd.h>
@@ -17,6 +15,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "main/descriptors.h"
+#include "main/heap.h"
 #include "main/live_settings.h"
 #include "main/node_settings.h"
 #include "main/password.h"
@@ -42,20 +41,6 @@ namespace {
 
 // How long a node that stops takes further writes of gateways. Requests that have begun get their timeout besides.
 constexpr std::chrono::seconds kLastAnswers(2);
-
-// The number of bytes that the program has allocated, as counted by the allocator.
-uint64_t allocated_bytes() {
-#ifdef FLUX_JEMALLOC
-  uint64_t epoch = 1;
-  size_t size = sizeof(epoch);
-  mallctl("epoch", &epoch, &size, &epoch, size);
-  size_t allocated = 0;
-  size = sizeof(allocated);
-  return mallctl("stats.allocated", &allocated, &size, nullptr, 0) == 0 ? allocated : 0;
-#else
-  return __sanitizer_get_current_allocated_bytes();
-#endif
-}
 
 // The rules of a default user who may do everything, but needs the password in the file.
 Result<std::string> rules_with_password(const std::string& path) {
@@ -255,7 +240,8 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                .background = *background_,
                .side_threads = std::move(side_threads),
                .entropy = system_entropy(),
-               .memory_used = allocated_bytes,
+               .memory_used = measure_heap,
+               .waiting_bytes = &waiting_bytes_,
                .fatal = std::move(failed),
                .on_broadcast = [this](size_t loop, std::string_view message) { return resp_->receive(loop, message); },
                .requests = requests_.get(),
@@ -351,6 +337,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                     .shut_down = [] { ::kill(::getpid(), SIGTERM); },
                     .check_memory = [this] { return node_->check_memory(); },
                     .memory_bytes_max = [this] { return node_->memory_bytes_max(); },
+                    .room = node_->memory_room(),
                     .script_thread = script_executor_.get(),
                     .changed_settings = [this] { return node_settings_->changed_by_config_set(); }},
                 .sentinel = sentinel_options(options),

@@ -36,9 +36,9 @@ void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_pr
   }
   MemoryPressure& pressure = parts_.shared.pressure;
   pressure.set_load(parts_.number, load);
-  if (measures_process && parts_.is_first()) pressure.note_process(parts_.shared.admission.memory_without_saves());
+  if (measures_process && parts_.is_first()) pressure.note_process(parts_.shared.admission.lasting_memory());
   parts_.shared.admission.set_can_evict(pressure.has_evictable_data());
-  const double part = pressure.part_to_evict(parts_.shared.admission.memory_bytes_max());
+  const double part = pressure.part_to_evict(parts_.shared.admission.eviction_bytes_max());
   for (const auto& [id, replica] : parts_.replicas.all()) {
     if (has_sizes(*replica)) report_to_leader(*replica, part);
   }

@@ -14,6 +14,7 @@
 #include "api/slot_owners.h"
 #include "api/traffic.h"
 #include "api/users.h"
+#include "base/memory_room.h"
 #include "node/options.h"
 #include "node/storage/identity.h"
 #include "node/storage/persister.h"
@@ -63,6 +64,7 @@ class Node {
   virtual void set_live_options(const NodeOptions& options) = 0;
   // See NodeOptions::memory_bytes_max.
   virtual Status check_memory() const = 0;
+  virtual std::shared_ptr<MemoryRoom> memory_room() const = 0;
   virtual uint64_t memory_bytes_max() const = 0;
   virtual void set_memory_bytes_max(uint64_t bytes) = 0;
 

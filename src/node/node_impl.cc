@@ -45,8 +45,8 @@ Result<std::unique_ptr<Node>> Node::start(World world, NodeOptions options, cons
 NodeImpl::NodeImpl(World world, NodeOptions options)
     : world_(std::move(world)), options_(std::move(options)), started_(world_.loops.front()->now()) {
   if (!world_.memory_used) return;
-  world_.memory_used = [this, measure = std::move(world_.memory_used)] {
-    const uint64_t used = measure();
+  world_.memory_used = [this, measure = std::move(world_.memory_used)](uint64_t limit) {
+    const uint64_t used = measure(limit);
     if (used > memory_peak_bytes_) memory_peak_bytes_ = used;
     return used;
   };
@@ -102,7 +102,9 @@ Status NodeImpl::start(const JoinTicket* ticket) {
 }
 
 Status NodeImpl::open_storage() {
-  admission_ = std::make_unique<Admission>(options_.memory_bytes_max, options_.system_memory_bytes_max);
+  const auto measure = [this] { return world_.memory_used ? world_.memory_used(memory_bytes_max()) : 0; };
+  admission_ = std::make_unique<Admission>(options_.memory_bytes_max, options_.system_memory_bytes_max, measure,
+                                           world_.waiting_bytes);
   if (auto& make = world_.scripting.make_engine) {
     make = [this, plain = std::move(make)] { return guard_space(plain(), *admission_); };
   }

@@ -48,6 +48,7 @@ class NodeImpl final : public Node {
   api::Traffic& traffic() override { return admission_->quotas().traffic; }
   void set_live_options(const NodeOptions& options) override;
   Status check_memory() const override { return admission_->check_memory(false); }
+  std::shared_ptr<MemoryRoom> memory_room() const override { return admission_->room(); }
   uint64_t memory_bytes_max() const override { return admission_->memory_bytes_max(); }
   void set_memory_bytes_max(uint64_t bytes) override {
     admission_->set_memory_bytes_max(bytes);

@@ -7,6 +7,7 @@
 
 #include "api/admin_service.h"
 #include "api/request_log.h"
+#include "base/byte_budget.h"
 #include "base/status.h"
 #include "env/fs.h"
 #include "env/loop.h"
@@ -83,8 +84,9 @@ struct World {
   env::Executor& background;                 // snapshots and flushes, which may take long
   std::vector<env::Executor*> side_threads;  // one per worker, for long reads and for freeing memory
   uint64_t entropy;                          // different for every start of every node
-  // Returns the number of bytes that the process uses. Null: unknown.
-  std::function<uint64_t()> memory_used;
+  // Returns the number of bytes that the process uses; it is told the node's limit. Null: unknown.
+  std::function<uint64_t(uint64_t limit)> memory_used;
+  const ByteBudget* waiting_bytes = nullptr;  // of the doors; may be null
   // Reports an error after which the node cannot continue, and stops the process. Thread-safe; may be called more than
   // once.
   std::function<void(const Status&)> fatal;

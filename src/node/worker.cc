@@ -26,6 +26,12 @@ void probe_engine(Replica& replica) {
   if (Status status = replica.engine().write_part({}); !status.ok()) replica.halt(std::move(status));
 }
 
+// Entries in memory only spare reads of the log, so they get a small part of the memory limit.
+size_t tail_bytes_max(const NodeShared& shared, size_t replicas_of_worker) {
+  const uint64_t memory = shared.admission.memory_bytes_max();
+  return memory == 0 ? SIZE_MAX : memory / 16 / (replicas_of_worker * shared.world.loops.size());
+}
+
 }  // namespace
 
 Worker::Worker(NodeShared& shared, env::Loop& loop, uint64_t number)
@@ -88,6 +94,7 @@ Status Worker::add_replica(GroupId id, Opening opening) {
   added.set_distances(distances_);
   inform(added);
   replicas_.add(std::move(replica));
+  added.limit_tail(tail_bytes_max(shared_, replicas().size()));
   if (opening.system == nullptr) reconcilers_.emplace(id, std::make_unique<GroupReconciler>(*this, added));
   return {};
 }
@@ -205,7 +212,7 @@ void Worker::start() {
   // Opening a replica may have written to the log.
   loop_.post(lifetime_.guard([this] { shared_.persister.kick(loop_); }));
   peers_.refresh();
-  if (parts_.is_first()) shared_.disk.start(shared_.world.memory_used ? shared_.world.memory_used() : 0);
+  if (parts_.is_first()) shared_.disk.start(shared_.admission.room()->measure());
   on_tick();
 }
 
@@ -385,7 +392,7 @@ void Worker::count_copied(uint64_t bytes) {
 }
 
 void Worker::measure_memory() {
-  if (shared_.world.memory_used) shared_.admission.set_memory_used(shared_.world.memory_used());
+  if (shared_.world.memory_used) shared_.admission.set_memory_used(shared_.admission.room()->measure(), loop_.now());
 }
 
 void Worker::on_tick() {
@@ -423,7 +430,6 @@ void Worker::on_tick() {
       reconciler->reconcile();
       reconciler->replica().shard_rates().count(replica.state_machine().shards(), now);
     }
-    // Entries in memory only spare reads of the log, so they get a small part of the memory limit.
     const uint64_t memory = shared_.admission.memory_bytes_max();
     for (const auto& [id, replica] : replicas()) {
       if (id == kControlGroup) shared_.admission.set_lacks_controller(!replica->halt_reason().ok());
@@ -432,7 +438,7 @@ void Worker::on_tick() {
       replica->maintain_engine();
       if (options().engine == EngineKind::kRocksDb) probe_engine(*replica);
       const size_t shares = replicas().size() * shared_.world.loops.size();
-      replica->limit_tail(memory == 0 ? SIZE_MAX : memory / 16 / shares);
+      replica->limit_tail(tail_bytes_max(shared_, replicas().size()));
       replica->writes().outcomes().limit_reads(now, (memory == 0 ? 256_MiB : memory / 16) / shares);
     }
     disk_.maintain();

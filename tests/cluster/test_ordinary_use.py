@@ -212,7 +212,9 @@ def test_old_scripts_make_room_for_new_ones():
 
 
 def test_caches_leave_room_for_writes():
-    for engine, flags, keys in (("rocksdb", [], 1500), ("memory", ["--groups", "8"], 10)):
+    # Without syncs, the writes come before the first tick of the new groups.
+    for engine, flags, keys in (("rocksdb", [], 1500), ("memory", ["--groups", "8"], 10),
+                                ("memory", ["--groups", "8", "--fsync", "no"], 10)):
         with Cluster(1, engine, flags=["--max-memory", "64MiB", *flags]) as cluster:
             client = connect(cluster.nodes[0])
             for i in range(1500):

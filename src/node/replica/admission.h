@@ -1,5 +1,6 @@
 // Decides whether new writes are accepted. Those that add data are refused while the disk is short, or while the
-// process uses more memory than its limit. A node that can evict keys has a higher one. Thread-safe.
+// process uses more memory than its limit. A node that can evict keys has a higher one. Above the limit, there is some
+// headroom for large requests and replies. Thread-safe.
 #pragma once
 
 #include <fmt/core.h>
@@ -11,6 +12,8 @@
 #include <mutex>
 #include <optional>
 
+#include "base/byte_budget.h"
+#include "base/memory_room.h"
 #include "base/status.h"
 #include "base/types.h"
 #include "engine/memory/memory_meter.h"
@@ -24,12 +27,24 @@ namespace flux::node {
 class Admission {
  public:
   // `system_bytes_max`: the system ends a process that uses more; 0: it does not.
-  explicit Admission(uint64_t memory_bytes_max, uint64_t system_bytes_max = 0)
-      : system_bytes_max_(system_bytes_max == 0 ? UINT64_MAX : system_bytes_max), memory_bytes_max_(memory_bytes_max) {}
+  // `measure` returns the memory of the process. `waiting_bytes` may be null.
+  explicit Admission(uint64_t memory_bytes_max, uint64_t system_bytes_max = 0, std::function<uint64_t()> measure = {},
+                     const ByteBudget* waiting_bytes = nullptr)
+      : system_bytes_max_(system_bytes_max == 0 ? UINT64_MAX : system_bytes_max),
+        waiting_bytes_(waiting_bytes),
+        memory_bytes_max_(memory_bytes_max),
+        room_(std::make_shared<MemoryRoom>(
+            measure ? std::move(measure) : [] { return uint64_t{0}; }, system_bytes_max != 0)) {
+    set_ceiling();
+  }
 
-  void set_memory_used(uint64_t bytes) {
+  void set_memory_used(uint64_t bytes, MonoTime now = {}) {
     memory_used_ = bytes;
-    lasting_bytes_ = bytes - std::min(bytes, kept_for_saves_->bytes());
+    set_ceiling();
+    const uint64_t saves = kept_for_saves_->bytes(), waiting = waiting_bytes_ != nullptr ? waiting_bytes_->used() : 0;
+    room_->note_measured(bytes, saves + waiting, now);
+    const uint64_t headroom = room_->ceiling() - std::min(room_->ceiling(), refusal_bytes());
+    lasting_bytes_ = bytes - std::min(bytes, saves + std::min(room_->granted() + waiting, headroom));
   }
   void set_disk(DiskLevel level) { disk_ = level; }
   // The disk of another node is short, and that holds until `until`.
@@ -49,10 +64,16 @@ class Admission {
   Quotas& quotas() { return quotas_; }
   const Quotas& quotas() const { return quotas_; }
   uint64_t memory_used() const { return memory_used_; }
-  uint64_t memory_without_saves() const { return lasting_bytes_; }
+  uint64_t lasting_memory() const { return lasting_bytes_; }
   // 0: no limit.
   uint64_t memory_bytes_max() const { return memory_bytes_max_; }
-  void set_memory_bytes_max(uint64_t bytes) { memory_bytes_max_ = bytes; }
+  void set_memory_bytes_max(uint64_t bytes) { memory_bytes_max_ = bytes, set_ceiling(); }
+  const std::shared_ptr<MemoryRoom>& room() const { return room_; }
+  // Caches must keep to this limit, which is lower while a large request waits for their memory.
+  uint64_t eviction_bytes_max() const {
+    const uint64_t max = memory_bytes_max_, ceiling = room_->ceiling();
+    return std::clamp(ceiling - std::min(ceiling, room_->wanted()), max / 4, max);
+  }
   bool is_disk_short() const { return disk_ != DiskLevel::kRoomy; }
   bool log_full() const { return disk_ == DiskLevel::kFull; }
   bool is_some_peer_short(MonoTime now) const { return now < some_peer_short_until_.load(); }
@@ -99,6 +120,13 @@ class Admission {
     }
     return {};
   }
+  // The same for writes that copy so many bytes of stored values.
+  Status check_memory_for_copies(uint64_t bytes) const {
+    FLUX_RETURN_IF_ERROR(check_memory(false));
+    const uint64_t needed = kCopiesOfCopy * bytes;
+    const bool fits = !room_->is_enforced() || lasting_bytes_ + needed <= room_->ceiling();
+    return fits ? Status() : MemoryRoom::refusal(needed);
+  }
 
  private:
   struct ShortPeer {
@@ -110,6 +138,21 @@ class Admission {
   static constexpr uint64_t kShareOfSaves = 32;
   static constexpr uint64_t kShareOfSavesAtFollowers = 8;
 
+  // A value that is copied exists as its contents, in the batch, and in the engine.
+  static constexpr uint64_t kCopiesOfCopy = 3;
+  static constexpr uint64_t kProgramBytes = uint64_t{48} << 20;
+  static constexpr uint64_t kHeadroomBytesMin = uint64_t{96} << 20;
+
+  // The default limit is three quarters of a container. Some of the rest is kept for the program and its allocator.
+  void set_ceiling() {
+    const uint64_t max = memory_bytes_max_;
+    const uint64_t kept = std::max(system_bytes_max_ / 16, std::min(kProgramBytes, system_bytes_max_ / 8));
+    const uint64_t of_system = room_->is_enforced() ? system_bytes_max_ - kept : UINT64_MAX;
+    const uint64_t headroom = std::max(max / 4, kHeadroomBytesMin);
+    const uint64_t refusal = std::min(refusal_bytes(), UINT64_MAX - headroom);
+    room_->set_ceiling(max == 0 ? of_system : std::max(refusal, std::min(refusal + headroom, of_system)));
+  }
+
   // Whether old values take more than `1 / share` of the limit, on a node that they push over it. A larger part
   // allows as much more memory, so that a leader's proposals wait before its applies do.
   bool saves_exceed(uint64_t share) const {
@@ -119,9 +162,11 @@ class Admission {
   }
 
   const uint64_t system_bytes_max_;
+  const ByteBudget* const waiting_bytes_;
   std::atomic<uint64_t> memory_bytes_max_;
+  const std::shared_ptr<MemoryRoom> room_;
   std::atomic<uint64_t> memory_used_ = 0;
-  std::atomic<uint64_t> lasting_bytes_ = 0;  // memory_used_ without kept_for_saves_
+  std::atomic<uint64_t> lasting_bytes_ = 0;  // memory_used_ without saves, large requests and unread replies
   const std::shared_ptr<engine::MemoryMeter> kept_for_saves_ = std::make_shared<engine::MemoryMeter>();
   std::atomic<DiskLevel> disk_ = DiskLevel::kRoomy;
   std::atomic<bool> can_evict_ = false;

@@ -72,9 +72,15 @@ Coordinator::~Coordinator() {
 
 // --- Requests --------------------------------------------------------------------------------------------------------
 
-void Coordinator::add(WaitingWrite write, std::string request) {
+void Coordinator::add(WaitingWrite write) {
   auto program = std::make_shared<TxnJob::Program>();
-  program->bytes = std::move(request);
+  program->asked = SharedBytes(std::move(write.request));
+  program->bytes = program->asked.view();
+  if (api::is_txn_step(program->bytes)) {
+    program->bytes = std::get<kv::Run>(kv::step_of(program->bytes).value()).request;
+  } else if (write.waiter.script_head != nullptr) {
+    program->bytes = program->with_head = with_script_head(program->bytes, write.waiter.script_head);
+  }
   program->time = host_.wall_now();
   program->seed = rng_.next();
   Status status = api::decode_one_request(program->bytes, program->request);
@@ -83,18 +89,18 @@ void Coordinator::add(WaitingWrite write, std::string request) {
   const api::SessionRef session = std::exchange(program->request.session, {});
   program->client = session.client;
   if (bytes_ >= api::kGroupQueuedBytesMax) status = {ErrorCode::kOverloaded, "too many transactions are waiting"};
-  std::string_view outer = write.request;
+  std::string_view outer = program->asked.view();
   const std::optional<api::Origin> origin = api::take_origin(outer);
-  TxnJob job{.write = std::move(write),
+  TxnJob job{.waiter = std::move(write.waiter),
              .program = std::move(program),
              .origin = origin,
              .session = session,
              .age = replica_.state_machine().transactions().next_age()};
   ++count_;
   bytes_ += api::queued_bytes(job.program->bytes.size());
-  job.write.waiter.allow_time_for(job.program->bytes.size(), host_.replica_options().request_timeout);
+  job.waiter.allow_time_for(job.program->bytes.size(), host_.replica_options().request_timeout);
   if (job.lane() != 0) ++lanes_[job.lane()];
-  job.write.waiter.waits.set(api::Wait::kLock, host_.loop().now());
+  job.waiter.waits.set(api::Wait::kLock, host_.loop().now());
   if (!status.ok()) return fail(job, status);
   if (flushes_all(job.program->request.commands)) job.catch_up = CatchUp::kWanted;
   queue_.push_back(std::move(job));
@@ -119,20 +125,24 @@ void Coordinator::catch_up() {
   }));
 }
 
-WaitingWrite Coordinator::release(TxnJob& job) {
+WriteWaiter Coordinator::release(TxnJob& job) {
   --count_;
   bytes_ -= api::queued_bytes(job.program->bytes.size());
   if (job.lane() != 0 && --lanes_.at(job.lane()) == 0) lanes_.erase(job.lane());
-  return std::move(job.write);
+  return std::move(job.waiter);
+}
+
+WaitingWrite Coordinator::release_as_write(TxnJob& job) {
+  return {.request = std::string(job.program->asked.view()), .waiter = release(job)};
 }
 
 void Coordinator::fail(TxnJob& job, const Status& why) {
   ++counts_.failed;
-  WaitingWrite write = release(job);
-  write.waiter.slot.free();
-  if (why.code() == ErrorCode::kWrongShard && write.waiter.may_reroute) return writes_.send_elsewhere(std::move(write));
-  answer_later(host_.loop(), std::move(write.waiter.done),
-               {.status = why, .stages = {.wait = count_wait(write.waiter, host_)}});
+  job.waiter.slot.free();
+  if (why.code() == ErrorCode::kWrongShard && job.waiter.may_reroute)
+    return writes_.send_elsewhere(release_as_write(job));
+  WriteWaiter waiter = release(job);
+  answer_later(host_.loop(), std::move(waiter.done), {.status = why, .stages = {.wait = count_wait(waiter, host_)}});
 }
 
 void Coordinator::put_back(std::vector<TxnJob>& jobs, size_t from) {
@@ -145,7 +155,7 @@ std::vector<WaitingWrite> Coordinator::take_all() {
     for (TxnJob& job : abort(*batches_.begin()->second)) queue_.push_back(std::move(job));
   }
   std::vector<WaitingWrite> all;
-  for (TxnJob& job : std::exchange(queue_, {})) all.push_back(release(job));
+  for (TxnJob& job : std::exchange(queue_, {})) all.push_back(release_as_write(job));
   std::ranges::sort(all, {}, [](const WaitingWrite& write) { return write.waiter.number; });
   return all;
 }
@@ -218,7 +228,7 @@ void Coordinator::ask(TxnBatch& batch) {
   batch.phase = Phase::kLocking;
   batch.since = host_.loop().now();
   batch.first_answer_after.reset();
-  for (TxnJob& job : batch.jobs) job.write.waiter.waits.set(api::Wait::kLock, batch.since);
+  for (TxnJob& job : batch.jobs) job.waiter.waits.set(api::Wait::kLock, batch.since);
   Result<std::vector<TxnBatch::Question>> questions = batch.take_questions();
   if (!questions.ok()) {
     // A node that has just started may lead before it knows any keyspace. Such attempts prove nothing.
@@ -249,7 +259,7 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
   replica_.state_machine().transactions().note_age({.time = batch->newest_age});
   // A short request, such as RENAME, may have as much to do as a large one.
   const size_t fetched = batch->work()->data.bytes();
-  for (TxnJob& job : batch->jobs) job.write.waiter.allow_time_for(fetched, host_.replica_options().request_timeout);
+  for (TxnJob& job : batch->jobs) job.waiter.allow_time_for(fetched, host_.replica_options().request_timeout);
   if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
   if (!batch->is_waiting()) batch->needs_more() ? ask(*batch) : run(*batch);
 }
@@ -269,9 +279,9 @@ bool Coordinator::answer_from_session(TxnJob& job) {
   const Result<bool> is_answered = machine.has_answered(job.session, reply);
   if (!is_answered.ok()) return fail(job, is_answered.status()), true;
   if (!*is_answered) return false;
-  WaitingWrite write = release(job);
-  write.waiter.slot.free();
-  answer_later(host_.loop(), std::move(write.waiter.done), std::move(reply));
+  WriteWaiter waiter = release(job);
+  waiter.slot.free();
+  answer_later(host_.loop(), std::move(waiter.done), std::move(reply));
   return true;
 }
 
@@ -286,7 +296,7 @@ void Coordinator::run(TxnBatch& batch) {
   work.programs.clear();
   for (TxnJob& job : batch.jobs) {
     work.programs.push_back(job.program);
-    job.write.waiter.waits.set(api::Wait::kNone, host_.loop().now());
+    job.waiter.waits.set(api::Wait::kNone, host_.loop().now());
   }
   const ReplicaOptions& options = host_.replica_options();
   const TxnWork::Limits limits{.until = host_.loop().precise_now() + kEntryOnLoopMax,
@@ -306,8 +316,9 @@ void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
   start_soon();
   const ReplicaOptions& options = host_.replica_options();
   limits.is_on_thread = true;
+  limits.room = host_.admission().room();
   limits.steps_max = options.script_steps_max;
-  const MonoTime until = end_of_slow_run(batch.jobs.front().write.waiter, host_);
+  const MonoTime until = end_of_slow_run(batch.jobs.front().waiter, host_);
   const auto ran = std::make_shared<TxnRun>();
   auto task = [ran, limits, until, work = batch.work(), &loop = host_.loop(), &engine = replica_.engine(),
                make_engine = host_.scripting().make_engine]() mutable {
@@ -318,6 +329,10 @@ void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
     TxnBatch* const same = *alive ? find(number) : nullptr;
     if (same == nullptr) return;
     const bool is_killed = same->work()->is_killed;
+    if (!is_killed && !ran->lack_of_memory.ok()) {
+      // The memory of other batches will be freed.
+      return on_failure(*same, batches_.size() > 1 ? Status(ErrorCode::kOverloaded, "") : ran->lack_of_memory);
+    }
     if (!is_killed && (!ran->has_stopped || ran->has_missed)) return on_run(*same, std::move(*ran));
     for (TxnJob& job : abort(*same)) fail(job, is_killed ? script_was_killed() : script_took_too_long());
     start_soon();
@@ -350,23 +365,26 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
 void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
   put_back(batch.jobs, ran.answers.size());
   const bool has_prepare = replica_.state_machine().cluster_version() >= kVersion3;
-  Result<TxnBatch::Prepares> prepares =
-      batch.divide_effects(ran, has_prepare ? host_.replica_options().prepare_bytes : 0);
-  if (!prepares.ok()) return on_failure(batch, prepares.status());
-  if (prepares->empty()) return propose(batch, std::move(ran));
-  FLUX_PROBE("a large transaction sends its effects ahead");
+  batch.divide_effects(ran, has_prepare ? host_.replica_options().prepare_bytes : 0);
   batch.phase = Phase::kPreparing;
   batch.since = host_.loop().now();
   batch.ran = std::move(ran);
-  batch.prepares = *std::move(prepares);
-  for (auto& [group, requests] : batch.prepares) send_prepare(batch, group, std::move(requests.front()));
+  prepare(batch, batch.groups());
 }
 
-void Coordinator::send_prepare(const TxnBatch& batch, GroupId group, std::string request) {
-  host_.send_step(group, std::move(request),
-                  lifetime_.guard([this, number = batch.id().number, group](const api::WriteReply& reply) {
-                    on_prepared(number, group, reply);
-                  }));
+void Coordinator::prepare(TxnBatch& batch, std::span<const GroupId> groups) {
+  for (const GroupId group : groups) {
+    Result<std::optional<std::string>> request = batch.next_prepare(group);
+    if (!request.ok()) return on_failure(batch, request.status());
+    if (!*request) continue;
+    FLUX_PROBE("a large transaction sends its effects ahead");
+    ++batch.preparing_groups;
+    host_.send_step(group, std::move(**request),
+                    lifetime_.guard([this, number = batch.id().number, group](const api::WriteReply& reply) {
+                      on_prepared(number, group, reply);
+                    }));
+  }
+  if (batch.preparing_groups == 0) propose(batch, std::move(batch.ran));
 }
 
 void Coordinator::on_prepared(uint64_t number, GroupId group, const api::WriteReply& reply) {
@@ -376,11 +394,8 @@ void Coordinator::on_prepared(uint64_t number, GroupId group, const api::WriteRe
   const api::CommandResult& result = reply.results.front();
   if (!result.applied) return on_failure(*batch, {result.code, result.value});
   batch->note_prepared(group, reply.position.index);
-  std::deque<std::string>& requests = batch->prepares.at(group);
-  requests.pop_front();
-  if (!requests.empty()) return send_prepare(*batch, group, std::move(requests.front()));
-  batch->prepares.erase(group);
-  if (batch->prepares.empty()) propose(*batch, std::move(batch->ran));
+  --batch->preparing_groups;
+  prepare(*batch, {&group, 1});
 }
 
 void Coordinator::propose(TxnBatch& batch, TxnRun ran) {
@@ -418,7 +433,8 @@ std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& i
   TxnBatch& batch = *find(id.number);
   std::vector<Decided> decided;
   for (size_t i = 0; i < batch.jobs.size(); ++i) {
-    decided.push_back({.write = release(batch.jobs[i]), .logged = std::move(batch.replies[i])});
+    batch.jobs[i].waiter.request_apart = batch.jobs[i].program->asked;
+    decided.push_back({.waiter = release(batch.jobs[i]), .logged = std::move(batch.replies[i])});
   }
   batch.jobs.clear();
   batch.replies.clear();
@@ -426,9 +442,9 @@ std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& i
   for (const Decided& each : decided) ++(each.logged.has_failed ? counts_.failed : counts_.committed);
   // Waiting in a queue that moves is no fault.
   const MonoTime deadline = host_.loop().now() + host_.replica_options().request_timeout.get();
-  const uint64_t served = decided.front().write.waiter.number;
+  const uint64_t served = decided.front().waiter.number;
   for (TxnJob& job : queue_) {
-    WriteWaiter& waiter = job.write.waiter;
+    WriteWaiter& waiter = job.waiter;
     if (job.lane() != 0 && waiter.number > served) waiter.deadline = std::max(waiter.deadline, deadline);
   }
   start_soon();
@@ -536,9 +552,7 @@ bool Coordinator::kill_scripts() {
 
 // --- Time ------------------------------------------------------------------------------------------------------------
 
-bool Coordinator::is_late(const TxnJob& job) const {
-  return host_.loop().now() >= end_of_patience(job.write.waiter, host_);
-}
+bool Coordinator::is_late(const TxnJob& job) const { return host_.loop().now() >= end_of_patience(job.waiter, host_); }
 
 void Coordinator::tick() {
   const MonoTime now = host_.loop().now();

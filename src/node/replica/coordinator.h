@@ -45,8 +45,8 @@ class Coordinator {
   Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, Writes writes);
   ~Coordinator();
 
-  // `request`: the one to run. It is that of `write`, unless that is a kv::Run. REQUIRES: the replica leads.
-  void add(WaitingWrite write, std::string request);
+  // Takes a request, or a kv::Run with one. REQUIRES: the replica leads, and has checked the request.
+  void add(WaitingWrite write);
   // Whether a batch of this group will never commit. See kv::Push.
   bool is_aborted(const kv::Push& push);
   // Stops the scripts that run on the thread. Returns whether there was one.
@@ -54,7 +54,7 @@ class Coordinator {
 
   // A request whose batch is decided.
   struct Decided {
-    WaitingWrite write;
+    WriteWaiter waiter;  // with its request_apart
     TxnBatch::Logged logged;
   };
   // The size that the requests of a batch have in its entry. nullopt: the batch is aborted, so its Decide must not be
@@ -95,8 +95,9 @@ class Coordinator {
   void run_on_thread(TxnBatch& batch, TxnWork::Limits limits);
   void on_run(TxnBatch& batch, TxnRun ran);
   void decide(TxnBatch& batch, TxnRun ran);
-  // A group gets one Prepare at a time, so its queue keeps room for other steps.
-  void send_prepare(const TxnBatch& batch, GroupId group, std::string request);
+  // Sends the groups their next Prepares, and proposes once all are answered. A group gets one at a time, so its queue
+  // keeps room for other steps.
+  void prepare(TxnBatch& batch, std::span<const GroupId> groups);
   void on_prepared(uint64_t number, GroupId group, const api::WriteReply& reply);
   void propose(TxnBatch& batch, TxnRun ran);
   void on_decided(uint64_t number, const api::WriteReply& reply);
@@ -111,7 +112,8 @@ class Coordinator {
 
   // Puts the jobs from this place on back to the front of the queue.
   void put_back(std::vector<TxnJob>& jobs, size_t from);
-  WaitingWrite release(TxnJob& job);
+  WriteWaiter release(TxnJob& job);
+  WaitingWrite release_as_write(TxnJob& job);
   void fail(TxnJob& job, const Status& why);
   bool is_late(const TxnJob& job) const;
   void tick();

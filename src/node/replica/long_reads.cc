@@ -10,10 +10,13 @@ namespace flux::node {
 
 struct LongReads::Job {
   Job(ReplicaContext& replica, const api::ReadRequest& request, WallMillis wall)
-      : read(replica.state_machine(), request, wall, replica.rng().fork()) {}
+      : read(replica.state_machine(), request, wall, replica.rng().fork()), watch(replica.host()) {}
 
   struct Watch final : types::WorkMeter::Supervisor {
-    bool may_go_on(uint64_t) override { return !is_cancelled; }
+    explicit Watch(ReplicaHost& host) : loop(host.loop()), memory(host.admission().room()) {}
+    bool may_go_on(uint64_t) override { return !is_cancelled && !memory.must_stop(loop.precise_now()); }
+    const env::Loop& loop;
+    MemoryRoom::Watch memory;
     std::atomic<bool> is_cancelled = false;
   };
   kv::SnapshotRead read;  // only for the thread, until that has finished
@@ -29,6 +32,7 @@ void LongReads::start(WaitingRead read, WallMillis wall, const api::ReadReply& r
     if (job->watch.is_cancelled) return;
     Running ended = std::move(*running_);
     running_.reset();
+    if (job->watch.memory.has_stopped()) job->read.outcome().status = job->watch.memory.refusal();
     done_(std::move(ended.read), job->read.outcome(), ended.reply);
   };
   replica_.host().long_work().side_thread.submit(

@@ -278,13 +278,16 @@ void Replica::apply() {
   while (applied < ready.size() && work < host_.replica_options().apply_bytes_max && applier_.has_time() &&
          apply_entry(ready[applied])) {
     if (!running()) return;
-    ++applied;
+    unmeasured_bytes_ += ready[applied++].data.size();
     work += state_machine().work_bytes();
   }
   log_.note_work(applier_.time_of_slice());
   committed_.drop_first(applied);
   context_.core().set_apply_behind(!committed_.empty());
-  if (work >= kMuchWritten) host_.wrote_much();
+  if ((unmeasured_bytes_ += work) >= kMuchWritten || context_.has_paused_entry) {
+    unmeasured_bytes_ = 0;
+    host_.wrote_much();
+  }
   if (context_.has_paused_entry) return;
   if (was_paused) host_.wake(*this);  // for the steps of the round that have waited
   if (Status status = state_machine().write_changes(); !status.ok())

@@ -202,6 +202,7 @@ class Replica {
 
   Index replayed_through_;  // the end of the log at the start
   uint64_t starts_ = 0;
+  size_t unmeasured_bytes_ = 0;  // that were applied since the last ReplicaHost::wrote_much()
   bool apart_ = false;
   bool ended_ = false;
   std::optional<OfferedSnapshot> offered_;

@@ -72,6 +72,7 @@ struct WriteWaiter {
   ExpectedWork work;
   api::WaitClock waits = {};
   api::SharedText script_head = {};  // if set, the last command of the request is a script that lacks this head
+  SharedBytes request_apart = {};    // if set, the ProposedEntry has no copy of the request, which may be very large
 
   // Puts the deadline off by api::extra_time_for(), less what it has got before.
   void allow_time_for(size_t request_bytes, Micros timeout) {
@@ -138,7 +139,8 @@ void for_each_request(std::string_view entry, std::vector<WriteWaiter>& waiters,
     FLUX_CHECK(waiter.bytes <= left.size());
     const std::string_view request = left.substr(0, waiter.bytes);
     left.remove_prefix(waiter.bytes);
-    visit(request, std::move(waiter));
+    const SharedBytes apart = std::exchange(waiter.request_apart, {});
+    visit(apart.empty() ? request : apart.view(), std::move(waiter));
   }
   FLUX_CHECK(left.empty());
 }

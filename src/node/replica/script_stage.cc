@@ -30,6 +30,7 @@ struct ScriptRun {
   bool is_out_of_memory = false;
   api::CommitCopies copies;
   const std::atomic<bool>* is_killed = nullptr;
+  MemoryRoom::Watch memory{};
 
   Result<kv::Evaluation> evaluate(kv::Speculation& speculation, const api::DecodedRequest& request,
                                   api::ScriptEngine& engine) {
@@ -48,7 +49,11 @@ struct ScriptRun {
     const types::WorkMeter::Supervision supervision(speculation.meter(), watch);
     return speculation.try_out(request);
   }
-  bool must_stop() { return steps-- == 0 || loop.precise_now() >= until || (is_killed != nullptr && *is_killed); }
+  bool must_stop() {
+    if (steps-- == 0) return true;
+    const MonoTime now = loop.precise_now();
+    return now >= until || (is_killed != nullptr && *is_killed) || memory.must_stop(now);
+  }
 };
 
 // Calls `visit` with each encoded key that the request names. Returns whether it also deletes a range.
@@ -156,7 +161,7 @@ ScriptStage::Staged ScriptStage::take_next(Version stamp) {
               .began = host_.loop().precise_now(),
               .speculation = kv::Speculation(state_machine_, stamp, kv::Speculation::View::kLive),
               .finished = std::move(finished_)};
-  batch.asked.reserve(draft.bytes.size());
+  if (api::fits_log(draft.bytes.size())) batch.asked.reserve(draft.bytes.size());
   batch.staged.asked.waiters.reserve(draft.waiters.size());
   kv::begin_entry(batch.asked);
   kv::begin_entry(batch.staged.entry);
@@ -347,7 +352,8 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
                          .steps = options.script_steps_max,
                          .is_out_of_memory = !coordinator_.may_grow(),
                          .copies = coordinator_.commit_copies(),
-                         .is_killed = &running_->is_killed};
+                         .is_killed = &running_->is_killed,
+                         .memory = MemoryRoom::Watch(host_.admission().room())};
   auto locks = std::make_unique<kv::Locks>();
   for (const auto& [id, lock] : state_machine_.locks().all()) locks->add(lock);
   auto work = [script = running_, locks = std::move(locks), run = limits, copy = std::string(bytes), head = head_,
@@ -358,6 +364,7 @@ bool ScriptStage::run_on_thread(Batch& batch, std::string_view bytes, WriteWaite
     decode_with_head(copy, head, request);
     if (!script->has_scripts) script->tried = run.try_out(*speculation, request);
     if (script->has_scripts) script->evaluation = run.evaluate(*speculation, request, *make_engine());
+    if (run.memory.has_stopped()) script->evaluation = script->tried = run.memory.refusal();
     script->has_met_lock = !locks->empty() && has_met(*speculation, [&](std::string_view key) {
       return locks->holder_of(api::encoded_key(request.keyspace, key)) != nullptr;
     });

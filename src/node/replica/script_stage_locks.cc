@@ -67,8 +67,8 @@ bool ScriptStage::stage_end(Batch& batch, WaitingWrite& write, const kv::Step& s
   if (batch.staged.entry.size() + write.request.size() + *reply_bytes > api::kEntryBytesMax) return false;
   batch.add(write.request, write.waiter, write.request);
   locks_.release(decide->id);
-  for (auto& [asked, logged] : coordinator_.take_decided(decide->id)) {
-    batch.add(asked.request, asked.waiter, kv::Evaluation{std::move(logged.request), std::move(logged.reply)});
+  for (auto& [waiter, logged] : coordinator_.take_decided(decide->id)) {
+    batch.add({}, waiter, kv::Evaluation{std::move(logged.request), std::move(logged.reply)});
   }
   return true;
 }
@@ -148,8 +148,7 @@ bool ScriptStage::pass_to_coordinator(std::string_view bytes, WriteWaiter& waite
   FLUX_PROBE("a request of one group turns out to need a transaction over groups");
   is_locking_ = true;
   locks_.forget_age(waiter.number);
-  std::string whole = waiter.script_head != nullptr ? with_script_head(bytes, waiter.script_head) : std::string(bytes);
-  coordinator_.add({.request = std::string(bytes), .waiter = std::move(waiter)}, std::move(whole));
+  coordinator_.add({.request = std::string(bytes), .waiter = std::move(waiter)});
   return true;
 }
 

@@ -20,6 +20,8 @@ constexpr size_t kLoggedReadBytesMax = 16_KiB;
 constexpr uint64_t kRepairedAheadMinMs = 1'000;
 // The keys of one Lock or Fetch. The run misses further ones again.
 constexpr size_t kAskedBytesMax = 16_MiB;
+// A Prepare has about ten copies on its way through the log.
+constexpr size_t kPrepareBytesMax = 1_MiB;
 // An answer with so many keys may have ended early.
 constexpr size_t kManyKeys = 10'000;
 // The keys of the largest request with the prefixes of their keyspaces, and as much again for claims.
@@ -39,13 +41,18 @@ Status no_owner() { return {ErrorCode::kWrongShard, "the keyspace of a key is no
 TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused) {
   kv::BatchRun batch(setting, data, unused);
   TxnRun ran;
+  MemoryRoom::Watch memory(limits.room);
   size_t reply_bytes = 0;
   for (const std::shared_ptr<const TxnJob::Program>& program : programs) {
     const MonoTime began = loop.precise_now();
     const bool is_first = &program == &programs.front();
     if (!is_first && began >= limits.until) break;
     uint64_t steps = limits.steps_max;
-    const auto must_stop = [&] { return steps-- == 0 || loop.precise_now() - began >= limits.time_max || is_killed; };
+    const auto must_stop = [&] {
+      if (steps-- == 0) return true;
+      const MonoTime now = loop.precise_now();
+      return now - began >= limits.time_max || is_killed || memory.must_stop(now);
+    };
     // A script that waits for the clock is slow, and so comes to the thread.
     const auto wall_now = [&] {
       return program->time +
@@ -67,6 +74,7 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
                            .effects_end = batch.effects().size()});
     ran.effect_bytes = batch.effect_bytes();
   }
+  if (memory.has_stopped()) ran.lack_of_memory = memory.refusal();
   ran.effects = std::move(batch.effects());
   ran.effects.resize(ran.answers.empty() ? 0 : ran.answers.back().effects_end);
   return ran;
@@ -229,7 +237,7 @@ Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::Batc
   kv::Decide decide{.id = id_, .decision = {.time = work_->setting.time}, .forgotten = std::move(forgotten)};
   for (const auto& [group, participant] : participants_) {
     const ConfigNum born = group == id_.group ? id_.born : placement_->born_of(group);
-    decide.decision.shares.push_back({group, born, participant.lock_version, participant.share});
+    decide.decision.shares.push_back({group, born, participant.lock_version, participant.writer->share()});
   }
   Commit commit;
   FLUX_TRY(commit.replies, make_replies(run, decide.decision.time));
@@ -243,21 +251,20 @@ Result<TxnBatch::Commit> TxnBatch::make_commit(TxnRun& run, std::vector<kv::Batc
   return commit;
 }
 
-Result<TxnBatch::Prepares> TxnBatch::divide_effects(TxnRun& run, size_t prepare_bytes) {
+void TxnBatch::divide_effects(TxnRun& run, size_t prepare_bytes) {
   size_t bytes = run.effect_bytes;
   for (const TxnRun::Answer& answer : run.answers) bytes += bytes_of(answer.reply);
-  std::map<GroupId, kv::ShareWriter> shares;
-  for (const auto& [group, participant] : participants_)
-    shares.emplace(group, bytes > prepare_bytes ? prepare_bytes : 0);
-  const auto add = [&](GroupId group, const kv::Effect& effect) {
-    const auto share = shares.find(group);
-    FLUX_CHECK(share != shares.end(), "a batch has changed a key that it has not locked");
-    share->second.add(effect);
+  for (auto& [group, participant] : participants_)
+    participant.writer.emplace(bytes > prepare_bytes ? std::min(prepare_bytes, kPrepareBytesMax) : 0);
+  const auto add = [&](GroupId group, kv::Effect effect) {
+    const auto participant = participants_.find(group);
+    FLUX_CHECK(participant != participants_.end(), "a batch has changed a key that it has not locked");
+    participant->second.effects.push_back(std::move(effect));
   };
-  for (kv::Effect& next : std::exchange(run.effects, {})) {
-    kv::Effect effect = std::move(next);  // so that its memory goes at once
+  for (kv::Effect& effect : std::exchange(run.effects, {})) {
     if (effect.kind != kv::Effect::Kind::kClear) {
-      add(placement_->owner_of(effect.key), effect);
+      const GroupId owner = placement_->owner_of(effect.key);
+      add(owner, std::move(effect));
       continue;
     }
     for (const Placement::Piece& piece : placement_->pieces_of({effect.key, effect.name})) {
@@ -266,17 +273,22 @@ Result<TxnBatch::Prepares> TxnBatch::divide_effects(TxnRun& run, size_t prepare_
       add(piece.group, effect);
     }
   }
-  Prepares all;
-  for (auto& [group, participant] : participants_) {
-    kv::ShareWriter& writer = shares.at(group);
-    participant.share = writer.share();
-    for (uint64_t number = 0; std::string & next : writer.take_pieces()) {
-      const std::string piece = std::move(next);
-      FLUX_TRY(std::string request, kv::encode_step(kv::Prepare{id_, participant.lock_version, number++, piece}));
-      all[group].push_back(std::move(request));
-    }
+}
+
+// Effects are encoded only when they are sent, so their memory goes as that of the groups grows.
+Result<std::optional<std::string>> TxnBatch::next_prepare(GroupId group) {
+  Participant& participant = participants_.at(group);
+  kv::ShareWriter& writer = *participant.writer;
+  for (; !participant.effects.empty() && writer.piece_count() < 2; participant.effects.pop_front()) {
+    kv::Effect& effect = participant.effects.front();
+    if (!effect.shared_value.empty()) effect.value = effect.shared_value.view();
+    writer.add(effect);
   }
-  return all;
+  if (writer.piece_count() == 0) return std::optional<std::string>();
+  const std::string piece = writer.take_piece();
+  FLUX_TRY(std::string request,
+           kv::encode_step(kv::Prepare{id_, participant.lock_version, participant.prepares++, piece}));
+  return std::optional(std::move(request));
 }
 
 // Also advances `time` to the last request that has succeeded.

@@ -12,6 +12,7 @@
 #include <memory>
 #include <vector>
 
+#include "base/memory_room.h"
 #include "kv/batch_run.h"
 #include "kv/prepared_effects.h"
 #include "node/replica/txn_host.h"
@@ -22,14 +23,16 @@ namespace flux::node {
 struct TxnJob {
   // Immutable, so that another thread may run it.
   struct Program {
-    std::string bytes;
+    SharedBytes asked;            // as it came
+    std::string with_head;        // that request with the head of its script, if it came without
+    std::string_view bytes;       // the request to run; it points into one of those
     api::DecodedRequest request;  // points into `bytes`
     // Each run gets the same time and random numbers, because a script may make its keys of them.
     WallMillis time;
     uint64_t seed = 0;
     uint64_t client = 0;  // of its session
   };
-  WaitingWrite write;  // as it came
+  WriteWaiter waiter;
   std::shared_ptr<const Program> program;
   std::optional<api::Origin> origin;
   api::SessionRef session;  // the program has none
@@ -40,7 +43,7 @@ struct TxnJob {
   // It stays in the queue until the node has caught up. See flushes_all().
   enum class CatchUp : uint8_t { kDone, kWanted, kBegun } catch_up = CatchUp::kDone;
 
-  uint64_t lane() const { return write.waiter.order.lane; }
+  uint64_t lane() const { return waiter.order.lane; }
 };
 
 // The outcome of one run.
@@ -55,6 +58,7 @@ struct TxnRun {
   std::vector<Answer> answers;  // of the first requests, up to the first miss or limit
   std::vector<kv::Effect> effects;
   size_t effect_bytes = 0;
+  Status lack_of_memory;  // if it is an error, the run has stopped for it
   bool has_missed = false;
   bool has_stopped = false;     // the next request was too slow
   bool lacks_keyspace = false;  // the next request needs one that this node may not know of yet
@@ -70,6 +74,7 @@ struct TxnWork {
     bool is_out_of_memory = false;
     api::CommitCopies copies = {};
     bool waits_for_keyspaces = false;
+    std::shared_ptr<const MemoryRoom> room = {};  // null: the run is too short to need much
   };
   TxnRun run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused);
 
@@ -106,11 +111,11 @@ class TxnBatch {
   bool needs_silent_group(const TxnJob& job) const;
   bool needs_one_of(const TxnJob& job, std::span<const std::string_view> keys) const;
 
-  // Each group must apply its Prepares in order.
-  using Prepares = std::map<GroupId, std::deque<std::string>>;
   // Takes the effects of the run, and divides them among the groups. A run of more than `prepare_bytes` gets Prepares
-  // of that size; 0: none does.
-  Result<Prepares> divide_effects(TxnRun& run, size_t prepare_bytes);
+  // of at most that size; 0: none does.
+  void divide_effects(TxnRun& run, size_t prepare_bytes);
+  // Returns nothing once the group has got all its Prepares. It must apply them in order.
+  Result<std::optional<std::string>> next_prepare(GroupId group);
   // Moves the group's position in the reply, so that WAIT covers the Prepare.
   void note_prepared(GroupId group, Index index) { participants_.at(group).position.index = index; }
 
@@ -132,7 +137,7 @@ class TxnBatch {
   Phase phase = Phase::kLocking;
   std::vector<TxnJob> jobs;
   TxnRun ran;                   // kPreparing
-  Prepares prepares;            // kPreparing: those that are not answered yet
+  size_t preparing_groups = 0;  // kPreparing
   std::vector<Logged> replies;  // kDeciding: one for each job, until the entry takes them
   MonoTime since;               // of its newest questions, or of its pause
   std::optional<Micros> first_answer_after;
@@ -147,7 +152,9 @@ class TxnBatch {
     Version lock_version;
     api::Position position;  // of its newest Lock or Prepare
     size_t unanswered = 0;
-    std::string share;  // its effects, as the Decide has them
+    std::deque<kv::Effect> effects;  // that the writer has yet to encode
+    std::optional<kv::ShareWriter> writer;
+    uint64_t prepares = 0;
   };
   kv::Misses named_by(const TxnJob& job) const;
   bool has_locked(const std::string& key) const;

@@ -148,7 +148,7 @@ void WritePath::write(const api::WriteRequest& request, api::WriteDone done, con
   WaitingWrite write{.request = {}, .waiter = std::move(waiter)};
   if (Status status = api::append_request(write.request, request); !status.ok())
     return refuse(std::move(write.waiter), status);
-  route(std::move(write));
+  route_new(std::move(write));
 }
 
 // The leader encodes the request once, straight into the entry.
@@ -172,7 +172,7 @@ void WritePath::submit(WaitingWrite write, bool erases_only) {
   if (replica_.running() && replica_.is_retiring) return send_elsewhere(std::move(write));
   if (Status status = admit(erases_only, write.request); !status.ok()) return refuse(std::move(write.waiter), status);
   begin(write.waiter);
-  route(std::move(write));
+  route_new(std::move(write));
 }
 
 void WritePath::change_config(raft::ConfigChange change, api::AdminDone done) {
@@ -197,6 +197,14 @@ void WritePath::expire(const std::vector<kv::Overdue>& overdue, absl::AnyInvocab
 }
 
 // --- The way to the leader -------------------------------------------------------------------------------------------
+
+// The caller still has the bytes that it has received. A very large write goes on when those are freed.
+void WritePath::route_new(WaitingWrite write) {
+  if (api::fits_log(write.request.size())) return route(std::move(write));
+  write.waiter.allow_time_for(write.request, host_.replica_options().request_timeout);
+  keep_pending(std::move(write));
+  host_.loop().post(lifetime_.guard([this] { retry_pending(); }));
+}
 
 void WritePath::route(WaitingWrite write) {
   write.waiter.allow_time_for(write.request, host_.replica_options().request_timeout);
@@ -255,9 +263,8 @@ bool WritePath::take_step(WaitingWrite& write) {
   if (const auto* const run = std::get_if<kv::Run>(&step)) {
     if (const Status room = quotas_.has_quotas() ? quotas_.check(run->request) : Status(); !room.ok())
       return refuse(std::move(write.waiter), room), true;
-    std::string request(run->request);
     scripts_.expect_locks();
-    coordinator_.add(std::move(write), std::move(request));
+    coordinator_.add(std::move(write));
     return true;
   }
   const auto* const push = std::get_if<kv::Push>(&step);
@@ -371,7 +378,7 @@ bool WritePath::propose_next(MonoTime now) {
   if (queue_.next_entry_copies() > 0 && core().may_propose().ok()) {
     if (!queue_.has_proposed()) copied_bytes_ = 0;
     if (copied_bytes_ == 0 && host_.admission().memory_bytes_max() != 0) host_.wrote_much();
-    if (const Status room = host_.admission().check_memory(false); !room.ok()) {
+    if (const Status room = host_.admission().check_memory_for_copies(queue_.next_entry_copies()); !room.ok()) {
       for (WriteWaiter& waiter : queue_.take_gathered_if([](const WriteWaiter& each) { return each.work.copies; }))
         refuse(std::move(waiter), room);
       return true;

@@ -167,6 +167,7 @@ class WritePath {
   Status gather(const api::WriteRequest& request, WriteWaiter& waiter);
   // Gathers, forwards or keeps a write, depending on which node leads.
   void route(WaitingWrite write);
+  void route_new(WaitingWrite write);
   void retry_deferred();
   void forward(WaitingWrite write);
   void on_forward_result(Term term, uint64_t number, const Result<std::string_view>& answer);

@@ -120,7 +120,8 @@ void WritePath::answer_writes(const Entry& entry, std::vector<api::WriteReply>& 
     if (!waiters[i].done) continue;
     if (replies[i].status.code() == ErrorCode::kWrongShard && waiters[i].may_reroute) {
       FLUX_PROBE("a shard moved away before a write to it was applied");
-      std::string request(asked.view().substr(begin, waiters[i].bytes));
+      const SharedBytes apart = std::exchange(waiters[i].request_apart, {});
+      std::string request(apart.empty() ? asked.view().substr(begin, waiters[i].bytes) : apart.view());
       send_elsewhere({.request = std::move(request), .waiter = std::move(waiters[i])});
       continue;
     }

@@ -197,6 +197,15 @@ class DoorImpl final : public Door, public DoorView {
     const auto found = sessions.find(id);
     return found == sessions.end() ? nullptr : found->second.get();
   }
+  void close_stalled_readers(env::Loop& loop) override {
+    const auto close_if_stalled = [](Session& session) {
+      if (session.is_closing() || !session.replies().room().has_stalled(session.unread_bytes())) return;
+      log::warn("{} reads nothing of a large reply, while others wait for memory -> closed", session.info().address);
+      session.close_soon();
+    };
+    visit_sessions(loop, close_if_stalled, [] {});
+  }
+
   void visit_sessions_of(env::Loop& loop, const Visit& visit) override {
     for (const auto& [id, session] : per_loop_.at(&loop)->sessions) visit(*session);
   }

@@ -96,6 +96,7 @@ void Parser::begin() {
   arguments_.clear();
   pieces_.clear();
   unquoted_.clear();
+  announced_ = 0;
   if (std::max({pieces_.capacity(), arguments_.capacity(), unquoted_.capacity()}) <= kKeptArguments) return;
   arguments_.shrink_to_fit();
   pieces_.shrink_to_fit();
@@ -146,6 +147,11 @@ Parsed Parser::parse(std::string_view data, size_t& consumed) {
   return data.front() == '*' ? parse_array(data, consumed) : parse_inline(data, consumed);
 }
 
+Parser::Announced Parser::announced() const {
+  if (at_ == 0 || missing_ <= 0) return {};
+  return {std::max(announced_, at_), pieces_.size() + 1, static_cast<size_t>(missing_ - 1)};
+}
+
 Parsed Parser::parse_array(std::string_view data, size_t& consumed) {
   if (at_ == 0) {
     switch (read_length(data, at_, missing_)) {
@@ -183,7 +189,7 @@ Parsed Parser::parse_array(std::string_view data, size_t& consumed) {
                         : fmt::format("the request is over the limit of {} bytes", limits_.request_bytes_max),
                     consumed);
     }
-    if (data.size() - at < bytes + 2) return Parsed::kIncomplete;
+    if (data.size() - at < bytes + 2) return announced_ = at + bytes + 2, Parsed::kIncomplete;
     if (data[at + bytes] != '\r' || data[at + bytes + 1] != '\n') {
       return fail("Protocol error: bulk string does not end with CRLF");
     }

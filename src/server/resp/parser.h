@@ -41,6 +41,16 @@ class Parser {
   // of the last call.
   Parsed parse(std::string_view data, size_t& consumed);
 
+  // What the client has announced of an incomplete request. REQUIRES: the last result was kIncomplete.
+  struct Announced {
+    size_t bytes = 0;
+    size_t arguments = 0;          // that have begun
+    size_t missing_arguments = 0;  // after those
+  };
+  Announced announced() const;
+  // Skips the rest of that request, as after kTooLarge. REQUIRES: announced().bytes > 0.
+  Parsed abandon(size_t& consumed) { return refuse(0, {}, {}, consumed); }
+
   const std::vector<std::string_view>& arguments() const { return arguments_; }
   // The error without the leading "-ERR ".
   const std::string& error() const { return error_; }
@@ -60,8 +70,9 @@ class Parser {
   Parsed skip(std::string_view data, size_t& consumed);
 
   ParserLimits limits_;
-  size_t at_ = 0;        // bytes of the current request that need not be parsed again; 0: it has not begun
-  int64_t missing_ = 0;  // arguments of the current array that have not arrived
+  size_t at_ = 0;         // bytes of the current request that need not be parsed again; 0: it has not begun
+  int64_t missing_ = 0;   // arguments of the current array that have not arrived
+  size_t announced_ = 0;  // the end of the newest argument that was incomplete; 0: the request had none
   bool is_skipping_ = false;
   size_t skipped_bytes_ = 0;  // that are left of the present argument, with its CRLF
   std::vector<Piece> pieces_;

@@ -62,6 +62,25 @@ void yield_if_long(Session& session, MonoTime began) {
   loop.post([pause = Pause(session, Wait::kOtherClients)]() mutable { pause.end(); });
 }
 
+// The further arguments of a long list are probably like its first ones. A few are options.
+ClientRoom::Size size_of(const Parser::Announced& request, size_t queued_bytes) {
+  constexpr size_t kOptionsMax = 8, kOptionsBytes = 64_KiB;
+  const size_t further = request.missing_arguments > kOptionsMax ? request.missing_arguments : 0;
+  const size_t expected =
+      request.bytes + kOptionsBytes + further * (request.bytes / std::max<size_t>(request.arguments, 1));
+  return {queued_bytes + request.bytes, request.arguments + request.missing_arguments,
+          std::min(queued_bytes + expected, api::kLargeRequestBytesMax)};
+}
+
+// Returns false if the next request must wait for memory; the session is paused then. Sets `refusal` if it never fits.
+bool claim_memory(Session& session, const ClientRoom::Size& size, Status& refusal) {
+  ClientRoom& room = session.replies().room();
+  const Result<bool> is_granted = room.claim(size);
+  if (!is_granted.ok()) return refusal = is_granted.status(), true;
+  if (!*is_granted) room.retry_later([pause = Pause(session, Wait::kOtherClients)]() mutable { pause.end(); });
+  return *is_granted;
+}
+
 void show_to_monitors(Session& session, Arguments arguments) {
   static const uint32_t kAdmin = acl::find_category("admin");
   if ((acl::commands()[session.command().rule].categories & kAdmin) != 0) return;
@@ -185,7 +204,13 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       parser_.set_limits(is_stranger_ ? kStrangerLimits : kLimits);
     }
     size_t size = 0;
-    const Parsed parsed = parser_.parse(data.substr(consumed), size);
+    Parsed parsed = parser_.parse(data.substr(consumed), size);
+    if (parsed == Parsed::kIncomplete && ClientRoom::is_large(parser_.announced().bytes)) [[unlikely]] {
+      if (!claim_memory(*this, size_of(parser_.announced(), is_queuing() ? transaction_->bytes() : 0),
+                        current_.refusal))
+        continue;
+      if (!current_.refusal.ok()) parsed = parser_.abandon(size);
+    }
     if (parsed == Parsed::kIncomplete) {
       if (!replies_.is_budget_exceeded() || data.size() - consumed <= waiting_budget(kPartBytesMax)) break;
       FLUX_PROBE("the clients of a node send and ask for more than it can hold");
@@ -228,6 +253,11 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     if (context_.controls.pause.may_be_on() && must_wait_for_pause(current_.command)) {
       hold_back(Wait::kClientPause);
       break;
+    }
+    if (is_queuing() && ClientRoom::is_large(transaction_->bytes()) && !transaction_->is_aborted) [[unlikely]] {
+      const bool needs_claim = current_.refusal.ok() && current_.command != nullptr &&
+                               (is_queued(*current_.command) || current_.command->in_multi == InMulti::kCommits);
+      if (needs_claim && !claim_memory(*this, {.bytes = transaction_->bytes() + size}, current_.refusal)) continue;
     }
     current_.bytes = size;
     current_.has_followers = consumed + size < data.size();
@@ -288,9 +318,12 @@ void Session::dispatch(Arguments arguments) {
   context_.stats.usage.received(current_.bytes);
   if (settings_.muted_requests != 0) --settings_.muted_requests;
   current_.arguments = arguments;
-  if (arguments.empty()) [[unlikely]]
-    reply_error("ERR " + parser_.error());
-  if (arguments.empty() || !admit(*this, current_.command, arguments, current_.bytes)) {
+  const bool is_too_large = arguments.empty() || !current_.refusal.ok();
+  if (is_too_large) [[unlikely]] {
+    const Status refusal = std::exchange(current_.refusal, {});
+    reply([&](Reply& out) { refusal.ok() ? out.error("ERR " + parser_.error()) : out.error(refusal); });
+  }
+  if (is_too_large || !admit(*this, current_.command, arguments, current_.bytes)) {
     context_.stats.usage.rejected(current_.command);
     if (is_queuing()) transaction_->is_aborted = true;
     // As in Redis, an EXEC ends its transaction even if it is refused.
@@ -317,7 +350,8 @@ uint64_t Session::open_slot() {
                 .protocol = settings_.protocol,
                 .command = current_.command,
                 .began = now,
-                .held = std::exchange(last_wait_, {})});
+                .held = std::exchange(last_wait_, {}),
+                .claim = is_queuing() ? nullptr : replies_.room().take_claim()});
   if (current_.command != nullptr && current_.command->first_key > 0 && context_.requests != nullptr) {
     const auto first = static_cast<size_t>(current_.command->first_key);
     if (first < current_.arguments.size()) replies_.back().key.set(current_.arguments[first]);

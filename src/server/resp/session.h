@@ -215,6 +215,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
     Form form = Form::kAlone;
     bool has_followers = false;  // the client has sent other requests after it
     size_t bytes = 0;
+    Status refusal;  // for lack of memory
     bool is_in_exec = false;
     uint64_t paced = UINT64_MAX;  // the slot of the newest request that pace_request() has counted
   } current_;                     // the request that is being begun

@@ -112,6 +112,8 @@ class DoorView {
   virtual uint16_t port() const { return 0; }
   // Call it on `loop`. Visits the sessions of that loop, inside the call.
   virtual void visit_sessions_of(env::Loop& /*loop*/, const Visit& /*visit*/) {}
+  // Call it on `loop`, about once a second while a reply waits for memory. See ClientRoom::has_stalled().
+  virtual void close_stalled_readers(env::Loop& /*loop*/) {}
 };
 
 // Shared by the sessions of one loop.

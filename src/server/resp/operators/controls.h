@@ -8,6 +8,7 @@
 #include <string>
 
 #include "api/admin_service.h"
+#include "base/memory_room.h"
 #include "env/loop.h"
 #include "server/resp/door_stats.h"
 #include "server/resp/operators/monitor.h"
@@ -26,6 +27,7 @@ struct ProcessControl {
   std::function<Status()> check_memory = {};
   // Returns --max-memory. Any thread.
   std::function<uint64_t()> memory_bytes_max = {};
+  std::shared_ptr<MemoryRoom> room = {};  // null: the memory has no limit
   // Runs the libraries that are being loaded.
   env::Executor* script_thread = nullptr;
   // Returns the changes that would store what CONFIG SET has changed. Any thread.

@@ -21,15 +21,24 @@ class LargeValues {
     ByteShare share;
   };
 
+  // Returns the held value that equals the only one of an answer, if there is one.
+  std::shared_ptr<const Held> find(const api::ReadReply& answer) {
+    std::erase_if(held_, [](const auto& each) { return each.expired(); });
+    for (const std::weak_ptr<const Held>& each : held_) {
+      std::shared_ptr<const Held> other = each.lock();
+      const auto is_equal = [&](const api::Item& item) {
+        return other->item.version == item.version && other->item.value == item.value;
+      };
+      if (answer.items.size() == 1 && is_equal(answer.items.front())) return other;
+    }
+    return nullptr;
+  }
+
   // Returns the value of an answer with one item, or an equal one that is held already. Null for other answers.
   std::shared_ptr<const Held> hold(const api::ReadReply& answer, ByteBudget* budget) {
     if (answer.items.size() != 1 || !answer.shared->has(answer.items.front().value)) return nullptr;
     const api::Item& item = answer.items.front();
-    std::erase_if(held_, [](const auto& each) { return each.expired(); });
-    for (const std::weak_ptr<const Held>& each : held_) {
-      std::shared_ptr<const Held> other = each.lock();
-      if (other->item.version == item.version && other->item.value == item.value) return other;
-    }
+    if (std::shared_ptr<const Held> other = find(answer)) return other;
     auto held = std::make_shared<Held>(budget);
     held->memory = answer.shared;
     held->item = item;

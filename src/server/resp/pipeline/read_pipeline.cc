@@ -82,9 +82,9 @@ bool ReadPipeline::answer_read(uint64_t number, const api::ReadReply& answer, bo
   ReplySlot& at = replies_.at(number);
   if (std::exchange(at.repeated, false)) --repeated_;
   if ((is_unusable || is_overtaken(number)) && !replies_.is_closed()) return false;
-  if (!has_room(number)) {
-    size_t bytes = 1;
-    for (const api::Item& item : answer.items) bytes += item.value.size();
+  size_t bytes = answer.status.code() == ErrorCode::kOutOfMemory ? api::kReplyBytesMax : 1;
+  for (const api::Item& item : answer.items) bytes += item.value.size();
+  if (!has_room(number) || (ClientRoom::is_large(bytes) && waits_for_memory(answer, bytes))) {
     repeated_max_ = std::clamp<size_t>(kUnsentBytesMax / bytes, 1, kRepeatedMax);
     return false;
   }
@@ -117,6 +117,23 @@ bool ReadPipeline::has_room(uint64_t number) const {
   return replies_.has_room_for(number);
 }
 
+// The memory must hold the reply, and the next answer, which is made before anybody knows its size.
+bool ReadPipeline::waits_for_memory(const api::ReadReply& answer, size_t bytes) {
+  if (replies_.is_closed() || !replies_.room().reply_must_wait(2 * bytes, replies_.unread_bytes())) return false;
+  if (context_.large_values.find(answer) != nullptr) return false;
+  if (!std::exchange(awaits_memory_, true)) await_memory(3 * bytes);
+  return true;
+}
+
+void ReadPipeline::await_memory(size_t bytes) {
+  replies_.room().retry_later([this, held = ReadOwnerPtr(&owner_), bytes] {
+    if (replies_.is_closed()) return;
+    if (replies_.room().reply_must_wait(bytes, replies_.unread_bytes())) return await_memory(bytes);
+    awaits_memory_ = false;
+    repeat_postponed();
+  });
+}
+
 void ReadPipeline::postpone(uint64_t number) {
   postponed_.insert(number);
   repeat_postponed();  // there may be room by now, for this read or for an earlier one
@@ -124,6 +141,7 @@ void ReadPipeline::postpone(uint64_t number) {
 }
 
 void ReadPipeline::repeat_postponed() {
+  if (awaits_memory_) return;
   std::vector<std::string_view> keys;
   while (!replies_.is_closed() && repeated_ < repeated_max_ && !postponed_.empty() && has_room(*postponed_.begin())) {
     const uint64_t number = *postponed_.begin();

@@ -93,6 +93,9 @@ class ReadPipeline {
   void on_run_answered(const ReadRun& run, const api::ReadReply& answer);
   // Whether the replies that the client has yet to read leave room for this one.
   bool has_room(uint64_t number) const;
+  // Whether the answer must be dropped until other clients have left memory for it. If so, that wait begins.
+  bool waits_for_memory(const api::ReadReply& answer, size_t bytes);
+  void await_memory(size_t bytes);
   void note_repeated(uint64_t number);
   // Whether an earlier read was sent again after this one, so that the answer to this one may be too old.
   bool is_overtaken(uint64_t number) const;
@@ -108,7 +111,8 @@ class ReadPipeline {
   std::vector<std::unique_ptr<ReadRun>> runs_;  // not sent yet
   absl::btree_map<uint64_t, Groups> open_;      // runs, and reads that may take long, by their first slot
   std::set<uint64_t> postponed_;                // slots of reads that are sent again once there is room
-  size_t repeated_ = 0;                         // of these, the ones under way
+  bool awaits_memory_ = false;
+  size_t repeated_ = 0;  // of these, the ones under way
   struct Repetition {
     uint64_t number;  // of the slot
     uint64_t sent;

@@ -17,12 +17,14 @@ void ReplyQueue::flush() {
 
 void ReplyQueue::detach() {
   turns_.clear();
+  room_.detach();
   if (flush_timer_ != env::TimerId()) context_.loop.cancel(std::exchange(flush_timer_, {}));
 }
 
 void ReplyQueue::finish(uint64_t number) {
   ReplySlot& slot = at(number);
   slot.done = true;
+  slot.claim.reset();
   if (!audits_.empty()) [[unlikely]] {
     if (const auto line = audits_.extract(number); line && !closed_) line.mapped().end({});
   }
@@ -54,6 +56,7 @@ void ReplyQueue::write_in_pieces(uint64_t number, const api::ReadReply& answer) 
 bool ReplyQueue::write_piece() {
   PiecewiseReply& reply = *in_pieces_.at(first_).reply;
   is_writing_in_pieces_ = false;
+  room_.note_progress();
   if (!closed_) {
     std::string& out = stream_->outbox();
     const size_t before = out.size();

@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "env/net.h"
+#include "server/resp/pipeline/client_room.h"
 #include "server/resp/pipeline/piecewise_reply.h"
 #include "server/resp/pipeline/request_order.h"
 #include "server/resp/session_context.h"
@@ -57,6 +58,7 @@ struct ReplySlot {
   MonoTime began;
   api::Waited held = {};  // of the connection, before it has taken this request
   KeyStart key;
+  std::unique_ptr<MemoryRoom::Claim> claim = {};  // of a large request, until it is done
 };
 
 class ReplyQueue {
@@ -181,6 +183,7 @@ class ReplyQueue {
     waiting_bytes_.set(closed_ ? 0 : unread_bytes() - held_bytes_ + request_bytes);
   }
   bool is_budget_exceeded() const { return waiting_bytes_.is_budget_exceeded(); }
+  ClientRoom& room() { return room_; }
 
  private:
   struct InPieces {
@@ -211,6 +214,7 @@ class ReplyQueue {
   size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies
   size_t held_bytes_ = 0;    // those among them that LargeValues counts
   ByteShare waiting_bytes_;
+  ClientRoom room_{context_};
 };
 
 }  // namespace flux::server::resp
