@@ -46,6 +46,8 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kSlowCommands, "a long entry pauses"},
     {Feature::kSlowCommands, "a long read runs on a snapshot"},
     {Feature::kQuotas, "check: a quota refuses a key"},
+    {Feature::kQuotas, "check: an application has filled the memory"},
+    {Feature::kQuotas, "check: an application has filled a quota of bytes"},
     {Feature::kQuotas, "check: a rate holds a pipeline back"},
     {Feature::kEtcd, "check: the history of an etcd store"},
     {Feature::kEtcd, "check: a request for progress is answered"},

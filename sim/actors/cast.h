@@ -26,6 +26,7 @@ void add_examiner(Stage& stage, Rng rng, Actors& actors);
 // It acts in its preparation, so the trial adds it when the faults stand still.
 void add_stopper(Stage& stage, Rng rng, Actors& actors);
 void add_hoarder(Stage& stage, Rng rng, Actors& actors);
+void add_hoarder_of_memory_or_quota(Stage& stage, Rng rng, Actors& actors);
 void add_tenant(Stage& stage, Rng rng, Actors& actors);
 void add_etcd_clients(Stage& stage, Rng rng, Actors& actors);
 void add_slow_readers(Stage& stage, Rng rng, Actors& actors);
