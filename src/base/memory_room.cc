@@ -47,11 +47,13 @@ bool MemoryRoom::fits(uint64_t bytes) {
   return measured_ + bytes <= ceiling_;
 }
 
+bool MemoryRoom::has_lapsed(const Entry& entry) const { return now_ - entry.used_at > kClaimLapses; }
+
 void MemoryRoom::sum_up(MonoTime now) {
   now_ = std::max(now_, now);
   uint64_t granted = 0, wanted = 0;
   for (const Entry& each : claims_) {
-    if (now_ - each.used_at > kClaimLapses) continue;
+    if (has_lapsed(each)) continue;
     if (each.is_granted) granted += each.bytes;
     if (!each.is_granted && wanted == 0) wanted = each.bytes;
   }
@@ -76,28 +78,29 @@ MemoryRoom::Claim::Answer MemoryRoom::Claim::ask(uint64_t needed, uint64_t expec
   const std::lock_guard lock(room.mutex_);
   Entry& own = *entry_;
   if (room.is_enforced_ && needed > room.ceiling_) return Answer::kRefused;
-  // Others may have got the memory of a claim that has lapsed.
-  if (room.now_ - own.used_at > kClaimLapses) own.is_granted = false;
+  if (room.has_lapsed(own)) own.is_granted = false;  // others may have got its memory
   own.used_at = now;
+  own.waits_to_grow = false;
   if (own.is_granted && needed <= own.bytes) return Answer::kGranted;
-  const uint64_t before = own.is_granted ? own.bytes : 0;
-  own.bytes = own.is_granted ? before : needed;
+  if (!own.is_granted) own.bytes = needed;
   room.sum_up(now);
-  const auto grant = [&](uint64_t bytes) {
-    own.bytes = bytes;
-    own.is_granted = true;
-    return room.sum_up(now), Answer::kGranted;
+  return own.is_granted ? ask_for_more(needed) : ask_first(needed, std::max(needed, expected), now);
+}
+
+MemoryRoom::Claim::Answer MemoryRoom::Claim::grant(uint64_t bytes) {
+  entry_->bytes = bytes;
+  entry_->is_granted = true;
+  room_->sum_up({});
+  return Answer::kGranted;
+}
+
+MemoryRoom::Claim::Answer MemoryRoom::Claim::ask_first(uint64_t needed, uint64_t expected, MonoTime now) {
+  MemoryRoom& room = *room_;
+  Entry& own = *entry_;
+  const auto waits = [&](const Entry& each) {
+    return (!each.is_granted || each.waits_to_grow) && !room.has_lapsed(each);
   };
-  // The measurement already has what the request has brought so far, which is a third of its claim.
-  if (own.is_granted) {
-    const bool may_grow = !room.is_enforced_ || room.fits(room.granted_ - before + needed - before / 3);
-    return may_grow ? grant(needed) : Answer::kRefused;
-  }
-  const bool is_behind = std::any_of(room.claims_.begin(), entry_, [&](const Entry& each) {
-    return !each.is_granted && room.now_ - each.used_at <= kClaimLapses;
-  });
-  if (is_behind) return Answer::kWait;
-  expected = std::max(needed, expected);
+  if (std::any_of(room.claims_.begin(), entry_, waits)) return Answer::kWait;
   if (room.fits(room.granted_ + expected)) return grant(expected);
   if (room.granted_ > 0) return own.least_measured = UINT64_MAX, Answer::kWait;
   // It takes all the room, so that no other claim keeps it from growing.
@@ -106,6 +109,19 @@ MemoryRoom::Claim::Answer MemoryRoom::Claim::ask(uint64_t needed, uint64_t expec
   if (room.measured_ + kFallBytesMin <= own.least_measured) own.least_measured = room.measured_, own.fell_at = now;
   const bool will_fit = room.measured_ + needed <= room.ceiling_ + room.passing_;
   return now - own.fell_at < (will_fit ? kPatienceWithPassing : kPatience) ? Answer::kWait : Answer::kRefused;
+}
+
+MemoryRoom::Claim::Answer MemoryRoom::Claim::ask_for_more(uint64_t needed) {
+  MemoryRoom& room = *room_;
+  // The measurement already has what the request has brought so far, which is up to a third of its claim.
+  const uint64_t beside_measured = room.granted_ - entry_->bytes + needed - entry_->bytes / 3;
+  if (!room.is_enforced_ || room.fits(beside_measured)) return grant(needed);
+  entry_->waits_to_grow = true;
+  const auto holds = [&](const Entry& each) { return each.is_granted && !room.has_lapsed(each); };
+  const bool one_will_end =
+      std::ranges::any_of(room.claims_, [&](const Entry& each) { return holds(each) && !each.waits_to_grow; }) ||
+      std::any_of(std::next(entry_), room.claims_.end(), holds);
+  return one_will_end ? Answer::kWait : Answer::kRefused;
 }
 
 bool MemoryRoom::Watch::look(MonoTime now) {

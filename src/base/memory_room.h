@@ -1,8 +1,8 @@
 // Keeps large requests and replies within the memory that a process may use (docs/design/0022-work.md#memory).
 //
 // A request claims what it will need before it is read. Claims are granted in their order, while they fit between the
-// measured memory and the ceiling. A claim that does not fit waits for the earlier ones. It is refused only if it is
-// alone, and the memory has stopped falling.
+// measured memory and the ceiling. A claim that does not fit waits for the earlier ones. It is refused if it is
+// alone and the memory has stopped falling, or to end a deadlock.
 //
 // Thread-safe. A claim belongs to one thread.
 #pragma once
@@ -48,12 +48,14 @@ class MemoryRoom {
   struct Entry {
     uint64_t bytes = 0;
     bool is_granted = false;
+    bool waits_to_grow = false;
     MonoTime used_at;
     uint64_t least_measured = UINT64_MAX;  // while it has waited alone
     MonoTime fell_at = {};
   };
   // These REQUIRE that mutex_ is held.
   bool fits(uint64_t bytes);
+  bool has_lapsed(const Entry& entry) const;
   // Sets granted_ and wanted_.
   void sum_up(MonoTime now);
 
@@ -79,11 +81,16 @@ class MemoryRoom::Claim {
 
   enum class Answer : uint8_t { kGranted, kWait, kRefused };
   // `needed`: as far as it is known. `expected`: what the claim may grow to. After kWait, ask again in some
-  // milliseconds. A granted claim never waits again, because others may wait for it. Ask whenever the request has made
+  // milliseconds. If all granted claims wait to grow, the youngest is refused. Ask whenever the request has made
   // progress: a claim that is not used for ten seconds holds up nobody.
   Answer ask(uint64_t needed, uint64_t expected, MonoTime now);
 
  private:
+  // These REQUIRE that the room's mutex is held.
+  Answer grant(uint64_t bytes);
+  Answer ask_first(uint64_t needed, uint64_t expected, MonoTime now);
+  Answer ask_for_more(uint64_t needed);
+
   const std::shared_ptr<MemoryRoom> room_;
   std::list<Entry>::iterator entry_;
 };

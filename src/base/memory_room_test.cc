@@ -57,12 +57,17 @@ TEST_F(Room, a_lone_claim_is_refused_once_the_memory_has_stopped_falling) {
   EXPECT_EQ(ask(claim, 450_MiB), kWait);
 }
 
-TEST_F(Room, a_granted_claim_grows_or_is_refused_but_never_waits) {
-  MemoryRoom::Claim one(room), other(room);
-  EXPECT_EQ(ask(one, 30_MiB), kGranted);
-  EXPECT_EQ(ask(other, 200_MiB), kGranted);
-  EXPECT_EQ(ask(one, 150_MiB), kGranted);
-  EXPECT_EQ(ask(one, 300_MiB), kRefused);
+TEST_F(Room, a_claim_waits_to_grow_and_the_youngest_ends_a_deadlock) {
+  MemoryRoom::Claim older(room);
+  std::optional<MemoryRoom::Claim> younger(room);
+  EXPECT_EQ(ask(older, 30_MiB), kGranted);
+  EXPECT_EQ(ask(*younger, 200_MiB), kGranted);
+  EXPECT_EQ(ask(older, 150_MiB), kGranted);
+  EXPECT_EQ(ask(*younger, 390_MiB), kWait);
+  EXPECT_EQ(ask(older, 300_MiB), kWait);
+  EXPECT_EQ(ask(*younger, 390_MiB), kRefused);
+  younger.reset();
+  EXPECT_EQ(ask(older, 300_MiB), kGranted);
 }
 
 TEST_F(Room, a_claim_that_may_grow_beyond_the_room_goes_alone) {

@@ -84,8 +84,8 @@ Result<std::vector<std::string>> neighbours_of(const Hash& hash, uint32_t start,
     bytes += names.emplace_back(name).size();
     return names.size() < count && bytes <= bytes_max;
   };
-  FLUX_RETURN_IF_ERROR(hash.walk(start, take_name));
-  if (names.size() < count) FLUX_RETURN_IF_ERROR(hash.walk(0, take_name));
+  FLUX_RETURN_IF_ERROR(hash.walk(start, take_name, false));
+  if (names.size() < count) FLUX_RETURN_IF_ERROR(hash.walk(0, take_name, false));
   FLUX_RETURN_IF_ERROR(check_answer_size(bytes, bytes_max));
   if (names.empty() || names.size() < count) return Status(ErrorCode::kCorruption, "a hash lacks some of its fields");
   return names;
@@ -123,8 +123,8 @@ Result<std::string> ask_hash(const Hash& hash, const api::Query& query, const ap
     case Aspect::kHashGet:
       return values_of(hash, query, limits);
     case Aspect::kHashValueSize: {
-      FLUX_TRY(const std::optional<std::string_view> value, hash.get(query.arguments));
-      return value ? one_number(value->size()) : write_fields(api::Numbers(1));
+      FLUX_TRY(const std::optional<types::StoredField> field, hash.look_at(query.arguments));
+      return field ? one_number(field->bytes) : write_fields(api::Numbers(1));
     }
     case Aspect::kHashNames:
       return hash.list(Hash::Listed::kNames, limits.answer_bytes);

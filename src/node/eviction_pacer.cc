@@ -38,7 +38,7 @@ void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_pr
   pressure.set_load(parts_.number, load);
   if (measures_process && parts_.is_first()) pressure.note_process(parts_.shared.admission.lasting_memory());
   parts_.shared.admission.set_can_evict(pressure.has_evictable_data());
-  const double part = pressure.part_to_evict(parts_.shared.admission.eviction_bytes_max());
+  const double part = pressure.part_to_evict(parts_.shared.admission.eviction_bytes_max(pressure.evictable_bytes()));
   for (const auto& [id, replica] : parts_.replicas.all()) {
     if (has_sizes(*replica)) report_to_leader(*replica, part);
   }

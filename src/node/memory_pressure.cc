@@ -34,9 +34,9 @@ MemoryPressure::Load MemoryPressure::sum() const {
   return all;
 }
 
-bool MemoryPressure::has_evictable_data() const {
+uint64_t MemoryPressure::evictable_bytes() const {
   const std::lock_guard lock(mutex_);
-  return sum().evictable_bytes > 0;
+  return sum().evictable_bytes;
 }
 
 double MemoryPressure::part_to_evict(uint64_t memory_bytes_max) const {

@@ -27,7 +27,8 @@ class MemoryPressure {
   // Call it five times a second, with the memory that the process has allocated, but for old values of saves.
   void note_process(uint64_t bytes);
 
-  bool has_evictable_data() const;
+  uint64_t evictable_bytes() const;
+  bool has_evictable_data() const { return evictable_bytes() > 0; }
   // The part of its evictable data that each replica must lose under this limit. Limit 0: there is none. The part may
   // be above 1, because evictable bytes are estimated from numbers of keys, and a cache may have the largest values.
   double part_to_evict(uint64_t memory_bytes_max) const;

@@ -95,8 +95,9 @@ Result<bool> CopyWriter::replace(uint64_t database, std::span<const Fetched> val
     has_skipped = has_skipped || !loss.what.empty();
     std::optional<Status> restored;
     const auto take_first = [&](const rdb::Piece& piece) {
-      if (piece.is_last) restored = add_write(writes, database, restore_of(value, piece));
-      if (!piece.is_last) large.push_back(&value);
+      const bool is_small = piece.is_last && piece.contents.size() <= api::kAnswerBytesMax;
+      if (is_small) restored = add_write(writes, database, restore_of(value, piece));
+      if (!is_small) large.push_back(&value);
       return false;
     };
     if (value.payload && !loss.is_whole) value.read(kPieceLimits, take_first);

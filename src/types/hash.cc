@@ -148,9 +148,14 @@ Result<std::optional<StoredField>> Hash::find_stored(std::string_view name) cons
   return std::optional(field);
 }
 
+Result<std::optional<StoredField>> Hash::look_at(std::string_view name) const {
+  FLUX_TRY(const std::optional<StoredField> field, find_stored(name));
+  return field && field->deadline > context().now ? field : std::nullopt;
+}
+
 Result<std::optional<Hash::Field>> Hash::find(std::string_view name) const {
-  FLUX_TRY(const std::optional<StoredField> stored, find_stored(name));
-  if (!stored || stored->deadline <= context().now) return std::optional<Field>();
+  FLUX_TRY(const std::optional<StoredField> stored, look_at(name));
+  if (!stored) return std::optional<Field>();
   FLUX_TRY(const Field field, join(name, *stored, part_));
   return std::optional(field);
 }
@@ -160,12 +165,14 @@ Result<std::optional<std::string_view>> Hash::get(std::string_view name) const {
   return field ? std::optional(field->value) : std::nullopt;
 }
 
-Status Hash::walk(uint32_t from, Visitor visit) const {
+Status Hash::walk(uint32_t from, Visitor visit, bool needs_values) const {
   return walk_fields(
-      from, [&](uint32_t place, std::string_view name, Field field) { return visit(place, name, field.value); });
+      from, [&](uint32_t place, std::string_view name, Field field) { return visit(place, name, field.value); },
+      needs_values);
 }
 
-Status Hash::walk_fields(uint32_t from, absl::FunctionRef<bool(uint32_t, std::string_view, Field)> visit) const {
+Status Hash::walk_fields(uint32_t from, absl::FunctionRef<bool(uint32_t, std::string_view, Field)> visit,
+                         bool needs_values) const {
   for (Decoder decoder(from == 0 ? packed() : std::string_view()); decoder.remaining() > 0;) {
     const std::string_view name = decoder.bytes();
     const std::string_view value = decoder.bytes();
@@ -182,7 +189,7 @@ Status Hash::walk_fields(uint32_t from, absl::FunctionRef<bool(uint32_t, std::st
     Decoder decoder(key.substr(prefix.size()));
     const uint32_t place = __builtin_bswap32(decoder.u32());
     const std::string_view name = decoder.raw(decoder.remaining());
-    if (stored->segments() == 0) return visit(place, name, {stored->value, stored->deadline});
+    if (stored->segments() == 0 || !needs_values) return visit(place, name, {stored->value, stored->deadline});
     std::string joined;
     const Result<Field> field = join(name, *stored, joined);
     return field.ok() ? visit(place, name, *field) : (status = field.status(), false);
@@ -235,11 +242,12 @@ Result<std::string> Hash::list(Listed listed, size_t bytes_max) const {
   if (listed == Listed::kPairs && !is_spread() && packed().size() <= bytes_max) return std::string(packed());
   std::string out;
   if (listed != Listed::kNames) out.reserve(std::min<uint64_t>(bytes_ + 3 * count_, 64_KiB));
-  FLUX_RETURN_IF_ERROR(walk(0, [&](uint32_t, std::string_view name, std::string_view value) {
+  const auto add = [&](uint32_t, std::string_view name, std::string_view value) {
     if (listed != Listed::kValues) Encoder(out).bytes(name);
     if (listed != Listed::kNames) Encoder(out).bytes(value);
     return out.size() <= bytes_max;
-  }));
+  };
+  FLUX_RETURN_IF_ERROR(walk(0, add, listed != Listed::kNames));
   if (out.size() <= bytes_max) return out;
   return Status(ErrorCode::kTooLarge,
                 fmt::format("the hash has more than {} MiB; read it with HSCAN", bytes_max / 1_MiB));
@@ -312,7 +320,7 @@ Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
   int64_t added = 0;
   for (size_t i = 0; i < pairs.size(); i += 2) {
     if (only_new) {
-      FLUX_TRY(const std::optional<std::string_view> old, get(pairs[i]));
+      FLUX_TRY(const std::optional<StoredField> old, look_at(pairs[i]));
       if (old) continue;
     }
     FLUX_TRY(const bool is_new, set(pairs[i], pairs[i + 1]));
@@ -322,8 +330,8 @@ Result<int64_t> Hash::set_pairs(std::string_view list, bool only_new) {
 }
 
 Result<bool> Hash::erase(std::string_view name) {
-  FLUX_TRY(const std::optional<StoredField> old, find_stored(name));
-  if (!old || old->deadline <= context().now) return false;
+  FLUX_TRY(const std::optional<StoredField> old, look_at(name));
+  if (!old) return false;
   FLUX_RETURN_IF_ERROR(erase_stored(name, *old));
   return true;
 }

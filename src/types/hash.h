@@ -60,10 +60,13 @@ class Hash final : public Value {
   // The value is valid until the next call of any member.
   Result<std::optional<Field>> find(std::string_view name) const;
   Result<std::optional<std::string_view>> get(std::string_view name) const;
+  // The same without reading a value that has segments.
+  Result<std::optional<StoredField>> look_at(std::string_view name) const;
   // Calls `visit` for each field from a place on, until it returns false. Places do not descend, and all fields of a
   // packed hash have the place 0. `visit` must not change the store.
   using Visitor = absl::FunctionRef<bool(uint32_t place, std::string_view name, std::string_view value)>;
-  Status walk(uint32_t from, Visitor visit) const;
+  // Without `needs_values`, large values are empty.
+  Status walk(uint32_t from, Visitor visit, bool needs_values = true) const;
   // Returns the names, the values or both as a string list. kTooLarge if that has more than `bytes_max`.
   enum class Listed : uint8_t { kNames, kValues, kPairs };
   Result<std::string> list(Listed listed, size_t bytes_max) const;
@@ -103,8 +106,8 @@ class Hash final : public Value {
   Status erase_stored(std::string_view name, const StoredField& field);
   // The result points into `buffer` if the value has segments.
   Result<Field> join(std::string_view name, const StoredField& field, std::string& buffer) const;
-  Status walk_fields(uint32_t from,
-                     absl::FunctionRef<bool(uint32_t place, std::string_view name, Field field)> visit) const;
+  Status walk_fields(uint32_t from, absl::FunctionRef<bool(uint32_t place, std::string_view name, Field field)> visit,
+                     bool needs_values = true) const;
 
   std::string_view packed() const { return changed_ ? std::string_view(*changed_) : stored_; }
 

@@ -130,14 +130,14 @@ struct HashSetExpire {
     Hash& hash = open_hash(keys, pairs, 2);
     keys.check(hash.check_pairs(pairs));
     for (size_t i = 0; i < pairs.size() && of_fields.any() && is_allowed && keys.ok(); i += 2) {
-      is_allowed = of_fields.allows(keys.take(hash.get(pairs[i])).has_value());
+      is_allowed = of_fields.allows(keys.take(hash.look_at(pairs[i])).has_value());
     }
     answer.integer(is_allowed ? 1 : 0);
     if (!is_allowed || !keys.ok()) return;
     const WallMillis given = expiry.time ? expiry.time->deadline(keys.now()) : kNever;
     if (given <= keys.now()) return erase_all(keys, hash);
     for (size_t i = 0; i < pairs.size(); i += 2) {
-      const std::optional<Hash::Field> old = expiry.keeps ? keys.take(hash.find(pairs[i])) : std::nullopt;
+      const std::optional<StoredField> old = expiry.keeps ? keys.take(hash.look_at(pairs[i])) : std::nullopt;
       keys.take(hash.set(pairs[i], pairs[i + 1], old ? old->deadline : given));
     }
     keys.save(hash, "hset");

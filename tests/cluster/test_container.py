@@ -9,11 +9,12 @@ import socket
 import redis
 
 from cluster import Cluster, wait_for
-from test_limits import MIB, PATIENT
 from test_memory import resident_most
 from test_resp_door import bulk
 from test_startup import preload
 
+MIB = 1 << 20
+PATIENT = ["--request-timeout", "60s", "--election-timeout", "3s"]  # other tests share the processors
 NOISE = random.Random(1).randbytes(128 * MIB)
 
 
@@ -77,11 +78,13 @@ def test_large_writes_wait_for_each_other_and_refuse_no_small_one():
         assert client.strlen("k") == 40 * MIB and not client.exists(0) and resident_most(node) <= 512
 
 
-def test_a_cache_evicts_for_a_large_write():
+def test_a_cache_evicts_for_a_large_write_only_if_that_helps():
     with in_containers(512) as cluster:
         node = cluster.nodes[0]
         connect(node).config_set("maxmemory-policy", "allkeys-lru")
         fill_to(cluster, 400)
+        keys = connect(node).dbsize()
+        assert not outcome(node, ("SET", "k", NOISE)) and connect(node).dbsize() > keys * 0.8
         assert outcome(node, ("SET", "k", NOISE[:80 * MIB])) and resident_most(node) <= 512
 
 

@@ -51,6 +51,7 @@ def test_large_elements_are_imported_moved_saved_and_exported():
         with Follow(cluster, peer.address) as follow:
             follow.wait_caught_up()
             theirs.execute_command(*later)
+            theirs.hset("lone", "f", LARGER)
             follow.cut_over()
         wanted = contents(peer.port)
         begin_feed(cluster, "default")

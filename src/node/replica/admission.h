@@ -69,10 +69,12 @@ class Admission {
   uint64_t memory_bytes_max() const { return memory_bytes_max_; }
   void set_memory_bytes_max(uint64_t bytes) { memory_bytes_max_ = bytes, set_ceiling(); }
   const std::shared_ptr<MemoryRoom>& room() const { return room_; }
-  // Caches must keep to this limit, which is lower while a large request waits for their memory.
-  uint64_t eviction_bytes_max() const {
-    const uint64_t max = memory_bytes_max_, ceiling = room_->ceiling();
-    return std::clamp(ceiling - std::min(ceiling, room_->wanted()), max / 4, max);
+  // Caches must keep to this limit. It is lower while a large request waits, if their bytes can make room for that.
+  uint64_t eviction_bytes_max(uint64_t evictable_bytes) const {
+    const uint64_t max = memory_bytes_max_, ceiling = room_->ceiling(), wanted = room_->wanted();
+    const uint64_t others = lasting_bytes_ - std::min<uint64_t>(lasting_bytes_, evictable_bytes);
+    const bool helps = wanted != 0 && std::max(others, max / 4) + wanted <= ceiling;
+    return helps ? std::min(max, ceiling - wanted) : max;
   }
   bool is_disk_short() const { return disk_ != DiskLevel::kRoomy; }
   bool log_full() const { return disk_ == DiskLevel::kFull; }

@@ -199,7 +199,10 @@ class DoorImpl final : public Door, public DoorView {
   }
   void close_stalled_readers(env::Loop& loop) override {
     const auto close_if_stalled = [](Session& session) {
-      if (session.is_closing() || !session.replies().room().has_stalled(session.unread_bytes())) return;
+      if (session.is_closing()) return;
+      // Replies that wait for an earlier one are not the client's fault.
+      const bool has_bytes_to_read = session.replies().stream().unsent_bytes() > 0;
+      if (!session.replies().room().has_stalled(has_bytes_to_read ? session.unread_bytes() : 0)) return;
       log::warn("{} reads nothing of a large reply, while others wait for memory -> closed", session.info().address);
       session.close_soon();
     };

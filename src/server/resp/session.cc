@@ -62,9 +62,9 @@ void yield_if_long(Session& session, MonoTime began) {
   loop.post([pause = Pause(session, Wait::kOtherClients)]() mutable { pause.end(); });
 }
 
-// The further arguments of a long list are probably like its first ones. A few are options.
+// The further arguments of a request are probably like its first ones. The last few are mostly options.
 ClientRoom::Size size_of(const Parser::Announced& request, size_t queued_bytes) {
-  constexpr size_t kOptionsMax = 8, kOptionsBytes = 64_KiB;
+  constexpr size_t kOptionsMax = 4, kOptionsBytes = 64_KiB;
   const size_t further = request.missing_arguments > kOptionsMax ? request.missing_arguments : 0;
   const size_t expected =
       request.bytes + kOptionsBytes + further * (request.bytes / std::max<size_t>(request.arguments, 1));

@@ -40,7 +40,10 @@ bool ClientRoom::reply_must_wait(size_t bytes, size_t own_bytes) {
   const bool others_hold = room != nullptr && (room->granted() > 0 || others_wait);
   if (!others_hold || room->take(bytes)) return reply_waits_since_.reset(), false;
   if (!reply_waits_since_) reply_waits_since_ = now;
-  if (now - looked_at_readers_ >= kReadersLookPause) looked_at_readers_ = now, context_.door.close_stalled_readers(context_.loop);
+  if (now - looked_at_readers_ >= kReadersLookPause) {
+    looked_at_readers_ = now;
+    context_.door.close_stalled_readers(context_.loop);
+  }
   return now - *reply_waits_since_ < kReplyWaitMax;
 }
 
