@@ -50,7 +50,7 @@ def outcome(node, *commands):
     try:
         pipeline.execute()
     except redis.ResponseError as error:
-        assert re.search("error: (OOM|BUSY too many) |^OOM ", str(error)), str(error)[-300:]
+        assert re.search("(^|error: |because of: )(OOM|BUSY too many) ", str(error)), str(error)[-300:]
         return False
     return True
 

@@ -25,6 +25,13 @@ Version spaced(Version now, Version last) {
   return wall_of(last) == wall_of(now) && wall_of(next) == wall_of(now) ? next : now;
 }
 
+// The log's buffers and the links have several copies of a large entry, whichever node or door it has come from.
+size_t copies_of_next(const WriteQueue& queue) {
+  constexpr size_t kLargeEntryBytes = 2_MiB, kWeight = 2;
+  const size_t bytes = queue.next_entry_bytes();
+  return queue.next_entry_copies() + (bytes > kLargeEntryBytes ? kWeight * bytes : 0);
+}
+
 // Whether the commands are meant for the group itself, so that no other group could carry them out.
 bool is_about_the_group(std::span<const api::Command> commands) {
   return std::any_of(commands.begin(), commands.end(), [](const api::Command& command) {
@@ -369,22 +376,23 @@ api::Wait WritePath::wait_of_next() const {
 // A copy is small when it arrives, and passes the memory limit then. So only a few may be under way.
 bool WritePath::waits_for_copies() const {
   constexpr uint64_t kShareOfMemory = 16;
-  if (queue_.next_entry_copies() == 0 || !queue_.has_proposed()) return false;
+  const size_t next = copies_of_next(queue_);
+  if (next == 0 || !queue_.has_proposed()) return false;
   const uint64_t limit = host_.admission().memory_bytes_max();
-  return limit != 0 && copied_bytes_ > 0 && copied_bytes_ + queue_.next_entry_copies() > limit / kShareOfMemory;
+  return limit != 0 && copied_bytes_ > 0 && copied_bytes_ + next > limit / kShareOfMemory;
 }
 
 bool WritePath::propose_next(MonoTime now) {
+  if (!queue_.has_proposed()) copied_bytes_ = 0;
   if (queue_.next_entry_copies() > 0 && core().may_propose().ok()) {
-    if (!queue_.has_proposed()) copied_bytes_ = 0;
     if (copied_bytes_ == 0 && host_.admission().memory_bytes_max() != 0) host_.wrote_much();
     if (const Status room = host_.admission().check_memory_for_copies(queue_.next_entry_copies()); !room.ok()) {
       for (WriteWaiter& waiter : queue_.take_gathered_if([](const WriteWaiter& each) { return each.work.copies; }))
         refuse(std::move(waiter), room);
       return true;
     }
-    copied_bytes_ += queue_.next_entry_copies();
   }
+  copied_bytes_ += copies_of_next(queue_);
   if (evictor_.is_behind() && !is_eviction_next()) evictor_.note_proposed(queue_.next_entry_bytes());
   const Version now_stamp = version_at(host_.wall_now());
   const Version stamp = last_stamp_ = state_machine_.feeds().listens() ? spaced(now_stamp, last_stamp_) : now_stamp;
