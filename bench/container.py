@@ -53,7 +53,7 @@ def steps(cluster: Any, rng: random.Random) -> Iterator[tuple[str, list[int]]]:
                 pathlib.Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")  # the peak begins anew
             doors = [rng.choice(cluster.nodes) for _ in requests]
             with concurrent.futures.ThreadPoolExecutor(clients) as pool:
-                served = list(pool.map(lambda door, commands: tests.outcome(door, *commands), doors, requests))
+                served = list(pool.map(lambda door, commands: bool(tests.outcome(door, *commands)), doors, requests))
             first = requests[0][0]
             yield (f"{len(requests[0])} x {first[0]} of {len(first)} words on {size // MIB} MiB; "
                    f"{sum(served)} of {clients} served", [tests.resident_most(node) for node in cluster.nodes])

@@ -125,8 +125,9 @@ Status Executor::load_piece(const api::Load& command, Version version, api::Comm
   if (command.piece != (is_ours ? staged->next_piece : 0)) return tell(result, kBroken);
   const Record before = staged ? staged->record() : Record();
   const auto erase_fragments = [&] {
-    return visit_fragments(state_.draft, keyspace_, key_, staged ? staged->next_piece : 0,
-                           [&](const std::string& key, auto) { return state_.draft.erase_part(key_, key), Status(); });
+    return visit_fragments(
+        state_.draft, keyspace_, key_, staged ? staged->next_piece : 0,
+        [&](const std::string& key, const auto&) { return state_.draft.erase_part(key_, key), Status(); });
   };
   const auto discard = [&] {
     if (staged) state_.draft.erase_part(key_, place);

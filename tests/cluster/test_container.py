@@ -43,7 +43,7 @@ def fill_to(cluster, mib):
 
 
 def outcome(node, *commands):
-    """Returns whether the commands were served. Only a lack of memory may refuse them, or the queue of several clients."""
+    """Returns whether the commands were served. Only a full memory or a full queue may refuse them."""
     pipeline = connect(node).pipeline(len(commands) > 1)
     for command in commands:
         pipeline.execute_command(*command)
