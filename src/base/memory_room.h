@@ -34,7 +34,7 @@ class MemoryRoom {
   void note_measured(uint64_t bytes, uint64_t passing, MonoTime now);
   // The sum of the granted claims.
   uint64_t granted() const { return granted_; }
-  // What a claim needs that waits although it is alone; 0 if none does.
+  // The bytes of the first claim that waits while none is granted; 0 if there is no such claim.
   uint64_t wanted() const { return wanted_; }
   // Whether so many more bytes fit beside the granted claims. If so, they count until the next measurement.
   bool take(uint64_t bytes);

@@ -41,7 +41,7 @@ class Parser {
   // of the last call.
   Parsed parse(std::string_view data, size_t& consumed);
 
-  // What the client has announced of an incomplete request. REQUIRES: the last result was kIncomplete.
+  // The size of an incomplete request, as far as its lengths tell. REQUIRES: the last result was kIncomplete.
   struct Announced {
     size_t bytes = 0;
     size_t arguments = 0;          // that have begun
