@@ -108,9 +108,11 @@ def test_slow_readers_of_different_values_wait_for_each_other():
 def test_a_reader_that_stalls_gives_way():
     with in_containers(512) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]
-        for key in "abc":
+        # The ballast comes first, because the copies of a large write count as used memory for a while. The data, the
+        # unread reply and twice the next one then take 480 MiB, and replies may fill the memory to 464.
+        fill_to(cluster, 180)
+        for key in "ab":
             assert outcome(node, ("SET", key, NOISE[:60 * MIB]))
-        fill_to(cluster, 280)
         stalled = stack.enter_context(socket.create_connection(("127.0.0.1", node.resp), 60))
         stalled.sendall(bulk("GET", "a"))
         assert stalled.recv(1, socket.MSG_PEEK) == b"$"
