@@ -40,6 +40,7 @@ def test_hashes_move_restart_and_are_no_strings():
         assert client.hgetall("large") == dict(client.hscan_iter("large", count=300)) == large
         assert list(client.hgetall("small").items()) == [("z", "1"), ("n", "5")] and client.ttl("small") > 0
         assert sorted(client.scan_iter(_type="hash")) == ["large", "small"]
+        assert len({client.hrandfield("large") for _ in range(600)}) > 300, "a sample comes from one corner of the hash"
         assert "out of range" in refusal(client, "HRANDFIELD", "small", -10**15)
 
         assert refusal(client, "GET", "small").startswith("WRONGTYPE") and client.mget("small") == [None]

@@ -63,6 +63,9 @@ def test_large_elements_are_imported_moved_saved_and_exported():
             repository.create(cluster)
             repository.restore(target, "--yes")
             assert_same(wanted, contents(target.nodes[0].resp))
+            raw_client(target.nodes[0].resp).rpush("list", "newer")
+            repository.restore(target, "--yes")
+            assert raw_client(target.nodes[0].resp).rpop("list") == b"newer"
             target.ctl("export", str(target.dir / "out.rdb"))
             with Source(file=str(target.dir / "out.rdb")) as back:
                 assert_same(wanted, contents(back.port))
@@ -75,6 +78,7 @@ def test_the_limit_of_an_element_is_that_of_a_string():
         assert client.hset("hash", "f", largest) and client.hexists("hash", "f")
         assert client.execute_command("HEXPIRE", "hash", 1000, "FIELDS", 1, "f") == [1]
         assert client.rpush("list", largest) and client.lpop("list") == client.hget("hash", "f") == largest
+        assert client.zadd("zset", {largest: 1}) and client.delete("zset")
         assert "limit of 134217728" in error_of(client.rpush, "list", largest + b"!")
         assert "134217728" in error_of(client.xadd, "stream", {"a": largest, "b": bytes(MIB)})
         assert client.keys() == [b"hash"]
