@@ -1,6 +1,7 @@
 // Limits the bytes that wait for the clients of a node, over all of their connections. Thread-safe.
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <cstddef>
 
@@ -9,13 +10,18 @@ namespace flux {
 class ByteBudget {
  public:
   // Above `bytes_max`, each connection may have only a little.
-  explicit ByteBudget(size_t bytes_max) : bytes_max_(bytes_max) {}
+  explicit ByteBudget(size_t bytes_max) : usual_bytes_max_(bytes_max), bytes_max_(bytes_max) {}
   size_t used() const { return used_.load(std::memory_order_relaxed); }
-  bool is_exceeded() const { return used() > bytes_max_; }
+  bool is_exceeded() const { return used() > bytes_max_.load(std::memory_order_relaxed); }
+  // From here on, what can wait for its client does so. Then little is ever refused.
+  bool is_tight() const { return used() > bytes_max_.load(std::memory_order_relaxed) / 2; }
+  // The memory has room only for so many bytes. The limit never rises above that of the constructor.
+  void fit_into(size_t bytes) { bytes_max_.store(std::min(bytes, usual_bytes_max_), std::memory_order_relaxed); }
 
  private:
   friend class ByteShare;
-  const size_t bytes_max_;
+  const size_t usual_bytes_max_;
+  std::atomic<size_t> bytes_max_;
   std::atomic<size_t> used_ = 0;
 };
 
@@ -38,6 +44,7 @@ class ByteShare {
     bytes_ = bytes;
   }
   bool is_budget_exceeded() const { return budget_ != nullptr && budget_->is_exceeded(); }
+  bool is_budget_tight() const { return budget_ != nullptr && budget_->is_tight(); }
 
  private:
   ByteBudget* const budget_;

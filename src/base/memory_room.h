@@ -1,8 +1,9 @@
 // Keeps large requests and replies within the memory that a process may use (docs/design/0022-work.md#memory).
 //
-// A request claims what it will need before it is read. Claims are granted in their order, while they fit between the
-// measured memory and the ceiling. A claim that does not fit waits for the earlier ones. It is refused if it is
-// alone and the memory has stopped falling, or to end a deadlock.
+// A request claims what it will need before it is read. A claim is granted if it fits between the measured memory and
+// the ceiling, together with all earlier ones. Otherwise it waits. It is refused if it is alone and the memory has
+// stopped falling, or to end a deadlock. Claims of kSlackBytes together are always granted, so that
+// deletions and ordinary writes go on.
 //
 // Thread-safe. A claim belongs to one thread.
 #pragma once
@@ -13,6 +14,7 @@
 #include <list>
 #include <memory>
 #include <mutex>
+#include <optional>
 
 #include "base/status.h"
 #include "base/types.h"
@@ -21,6 +23,9 @@ namespace flux {
 
 class MemoryRoom {
  public:
+  // So much may pass the ceiling.
+  static constexpr uint64_t kSlackBytes = 8_MiB;
+
   // `measure` returns the bytes that the process has allocated. It may take a fraction of a millisecond.
   MemoryRoom(std::function<uint64_t()> measure, bool is_enforced)
       : measure_(std::move(measure)), is_enforced_(is_enforced) {}
@@ -32,6 +37,8 @@ class MemoryRoom {
   uint64_t measure() const { return measure_(); }
   // Call it some times a second. `passing`: the part of `bytes` that will be freed without any claim's end.
   void note_measured(uint64_t bytes, uint64_t passing, MonoTime now);
+  // Ends the claims that have lapsed.
+  void note_time(MonoTime now);
   // The sum of the granted claims.
   uint64_t granted() const { return granted_; }
   // The bytes of the first claim that waits while none is granted; 0 if there is no such claim.
@@ -47,15 +54,18 @@ class MemoryRoom {
  private:
   struct Entry {
     uint64_t bytes = 0;
+    uint64_t arrived = 0;  // they count among the passing bytes, but will not pass before the claim
     bool is_granted = false;
+    bool is_in_slack = false;  // it was granted beside the others
     bool waits_to_grow = false;
     MonoTime used_at;
     uint64_t least_measured = UINT64_MAX;  // while it has waited alone
     MonoTime fell_at = {};
   };
   // These REQUIRE that mutex_ is held.
-  bool fits(uint64_t bytes);
+  bool fits(uint64_t bytes, uint64_t new_bytes);  // the latter are a part of the former
   bool has_lapsed(const Entry& entry) const;
+  bool may_refuse(uint64_t bytes) const;
   // Sets granted_ and wanted_.
   void sum_up(MonoTime now);
 
@@ -68,6 +78,7 @@ class MemoryRoom {
   std::list<Entry> claims_;  // by their age
   uint64_t measured_ = 0;
   uint64_t passing_ = 0;
+  uint64_t in_slack_ = 0;     // the sum of such claims, which granted_ leaves out
   uint64_t ended_bytes_ = 0;  // that were taken, or whose claims have ended, since that measurement
   MonoTime now_;              // the latest time that a caller has told
 };
@@ -81,15 +92,25 @@ class MemoryRoom::Claim {
 
   enum class Answer : uint8_t { kGranted, kWait, kRefused };
   // `needed`: as far as it is known. `expected`: what the claim may grow to. After kWait, ask again in some
-  // milliseconds. If all granted claims wait to grow, the youngest is refused. Ask whenever the request has made
-  // progress: a claim that is not used for ten seconds holds up nobody.
+  // milliseconds. If all granted claims wait to grow, the youngest goes on alone, or is refused. Ask whenever the
+  // request has made progress: a claim that is not used for ten seconds holds up nobody.
   Answer ask(uint64_t needed, uint64_t expected, MonoTime now);
+  // The same when the request has arrived, and will need `rest` bytes more. Small writes claim nothing, so they may
+  // have taken the memory meanwhile.
+  Answer ask_for_rest(uint64_t rest, uint64_t arrived, MonoTime now);
+  // For a request that cannot wait, because it has arrived already. It goes before the claims that wait. Fails only if
+  // it would not fit after all others have ended.
+  Status insist(uint64_t needed, uint64_t arrived, MonoTime now);
+  uint64_t granted() const;
 
  private:
   // These REQUIRE that the room's mutex is held.
   Answer grant(uint64_t bytes);
+  Answer grant_from_slack(uint64_t bytes);
   Answer ask_first(uint64_t needed, uint64_t expected, MonoTime now);
   Answer ask_for_more(uint64_t needed);
+  // nullopt: no earlier claim waits.
+  std::optional<bool> fits_behind_waiting(uint64_t bytes) const;
 
   const std::shared_ptr<MemoryRoom> room_;
   std::list<Entry>::iterator entry_;

@@ -65,9 +65,29 @@ TEST_F(Room, a_claim_waits_to_grow_and_the_youngest_ends_a_deadlock) {
   EXPECT_EQ(ask(older, 150_MiB), kGranted);
   EXPECT_EQ(ask(*younger, 390_MiB), kWait);
   EXPECT_EQ(ask(older, 300_MiB), kWait);
+  used = 200_MiB;
   EXPECT_EQ(ask(*younger, 390_MiB), kRefused);
   younger.reset();
+  used = 100_MiB;
   EXPECT_EQ(ask(older, 300_MiB), kGranted);
+}
+
+TEST_F(Room, the_youngest_of_a_deadlock_goes_on_if_it_fits_while_the_others_wait) {
+  MemoryRoom::Claim older(room), younger(room);
+  for (MemoryRoom::Claim* const claim : {&older, &younger}) EXPECT_EQ(ask(*claim, 190_MiB), kGranted);
+  EXPECT_EQ(ask(older, 380_MiB), kWait);
+  EXPECT_EQ(ask(younger, 380_MiB), kGranted);
+  EXPECT_EQ(ask(older, 380_MiB), kWait);
+}
+
+TEST_F(Room, a_few_small_claims_pass_those_that_have_all_the_room) {
+  MemoryRoom::Claim large(room), waiting(room), first(room), second(room), third(room);
+  EXPECT_EQ(ask(large, 400_MiB), kGranted);
+  EXPECT_EQ(ask(waiting, 400_MiB), kWait);
+  EXPECT_EQ(ask(first, 4_MiB), kGranted);
+  EXPECT_EQ(ask(second, 4_MiB), kGranted);
+  EXPECT_EQ(ask(third, 4_MiB), kWait);
+  EXPECT_EQ(room->granted(), 400_MiB);
 }
 
 TEST_F(Room, a_claim_that_may_grow_beyond_the_room_goes_alone) {
@@ -92,8 +112,54 @@ TEST_F(Room, a_sender_that_stalls_loses_its_claim) {
   EXPECT_EQ(ask(stalled, 300_MiB), kGranted);
   EXPECT_EQ(ask(other, 300_MiB), kWait);
   pass(Millis(10'001));
+  room->note_time(now);
+  EXPECT_EQ(room->granted(), 0);
   EXPECT_EQ(ask(other, 300_MiB), kGranted);
   EXPECT_EQ(ask(stalled, 300_MiB), kWait);
+}
+
+TEST_F(Room, a_claim_passes_those_that_wait_only_if_all_of_them_fit) {
+  std::optional<MemoryRoom::Claim> first(room);
+  MemoryRoom::Claim second(room), third(room), fourth(room);
+  EXPECT_EQ(ask(*first, 390_MiB), kGranted);
+  for (MemoryRoom::Claim* const claim : {&second, &third, &fourth}) EXPECT_EQ(ask(*claim, 150_MiB), kWait);
+  first.reset();
+  measure();
+  EXPECT_EQ(ask(fourth, 150_MiB), kWait);
+  EXPECT_EQ(ask(third, 150_MiB), kGranted);
+  EXPECT_EQ(ask(second, 150_MiB), kGranted);
+}
+
+TEST_F(Room, a_small_claim_is_granted_also_above_the_ceiling) {
+  used = 600_MiB, measure();
+  MemoryRoom::Claim claim(room), arrived(room);
+  EXPECT_EQ(ask(claim, 8_MiB), kGranted);
+  EXPECT_EQ(claim.ask_for_rest(7_MiB, 1_MiB, now), kGranted);
+  EXPECT_TRUE(arrived.insist(8_MiB, 1_MiB, now).ok());
+}
+
+TEST_F(Room, a_request_that_has_arrived_waits_again_if_its_memory_is_gone) {
+  MemoryRoom::Claim claim(room);
+  EXPECT_EQ(ask(claim, 300_MiB), kGranted);
+  used = 305_MiB;
+  EXPECT_EQ(claim.ask_for_rest(200_MiB, 100_MiB, now), kGranted);
+  used = 400_MiB, measure(100_MiB);  // only its own bytes are passing
+  EXPECT_EQ(claim.ask_for_rest(200_MiB, 100_MiB, now), kWait);
+  pass(Millis(1'000));
+  EXPECT_EQ(claim.ask_for_rest(200_MiB, 100_MiB, now), kRefused);
+}
+
+TEST_F(Room, a_request_that_cannot_wait_goes_first_unless_it_never_fits) {
+  MemoryRoom::Claim earlier(room), arrived(room), too_large(room), later(room);
+  EXPECT_EQ(too_large.insist(600_MiB, 100_MiB, now).code(), ErrorCode::kOutOfMemory);
+  EXPECT_EQ(ask(earlier, 300_MiB), kGranted);
+  EXPECT_TRUE(arrived.insist(300_MiB, 100_MiB, now).ok());
+  EXPECT_EQ(ask(later, 10_MiB), kWait);
+}
+
+TEST_F(Room, a_large_reply_is_judged_by_a_new_measurement) {
+  used = 450_MiB;
+  EXPECT_FALSE(room->take(100_MiB));
 }
 
 TEST_F(Room, replies_count_until_the_next_measurement) {

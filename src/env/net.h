@@ -68,6 +68,8 @@ class Stream {
   void send(std::string_view data) { outbox().append(data), wrote(); }
   // Bytes in the outbox that the operating system has not taken yet.
   virtual size_t unsent_bytes() const = 0;
+  // The memory that the stream has allocated for input which its handler has not consumed.
+  virtual size_t input_capacity() const { return 0; }
   // While paused, the stream delivers no input, and TCP flow control slows the other side down.
   virtual void pause_reading() = 0;
   virtual void resume_reading() = 0;

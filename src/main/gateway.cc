@@ -14,6 +14,7 @@
 #include "main/descriptors.h"
 #include "main/door_times.h"
 #include "main/etcd_agent.h"
+#include "main/heap.h"
 #include "main/live_settings.h"
 #include "main/service_manager.h"
 #include "main/signals.h"
@@ -28,6 +29,14 @@ namespace {
 // With the default --drain-delay, these are the 30 seconds after which Kubernetes kills a process.
 constexpr std::chrono::seconds kFinishTime(23);
 constexpr std::chrono::seconds kFlushTime(2);
+
+// A gateway stores no data, so only a container limits its memory.
+std::shared_ptr<MemoryRoom> room_in(std::optional<uint64_t> container_bytes) {
+  if (!container_bytes) return nullptr;
+  auto room = std::make_shared<MemoryRoom>([limit = *container_bytes] { return measure_heap(limit); }, true);
+  room->set_ceiling(*container_bytes / 4 * 3);
+  return room;
+}
 
 class GatewayProcess {
  public:
@@ -140,11 +149,14 @@ Status GatewayProcess::open_doors() {
       std::min(options_.connections_max, clients_that_fit(options_.connections_max, options_.listen_resp ? 2 : 1));
   std::vector<server::LoopServices> services;
   for (const auto& worker : workers_) services.push_back(worker->services());
+  const std::shared_ptr<MemoryRoom> room = room_in(options_.container_bytes);
+  if (room != nullptr) waiting_bytes_.fit_into(room->ceiling());
   FLUX_TRY(http_, server::http::Door::open(certificates_->door_network("http", {"http/1.1", "http/1.0"}),
                                            times_.for_door("http", services),
                                            {.listen = options_.listen_http,
                                             .connections_max = connections_max,
                                             .waiting_bytes = &waiting_bytes_,
+                                            .room = room,
                                             .extra_metrics = [this](auto& families) { add_metrics(families); },
                                             .operations = &gateway::operations(),
                                             .idle_timeout = options_.idle_timeout,
@@ -164,6 +176,7 @@ Status GatewayProcess::open_doors() {
                                     shown("maxclients", std::to_string(connections_max)), shown("save", ""),
                                     shown("databases", "16"), shown("appendonly", "yes"),
                                     shown("timeout", idle_seconds(options_.resp_idle_timeout))},
+                       .process = {.room = room},
                        .sentinel = {.name = options_.sentinel_name},
                        .first_client_id = server::resp::first_client_id_from(system_entropy()),
                        .idle_timeout = options_.resp_idle_timeout}));

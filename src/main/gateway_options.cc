@@ -143,6 +143,7 @@ Result<GatewayOptions> gateway_options(const Settings& settings, const Resources
     return invalid_argument("--rate-shared is given without --rate");
   }
   FLUX_TRY(options.workers, worker_count(settings, resources));
+  options.container_bytes = resources.memory_bytes;
   FLUX_TRY(options.tls.clients, client_tls_options(settings));
   options.cluster_tls = {.ca = settings.get("cluster-tls-ca"),
                          .certificate = settings.get("cluster-tls-cert"),

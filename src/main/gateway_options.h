@@ -22,6 +22,7 @@ struct GatewayOptions {
   std::string sentinel_name{server::resp::kDefaultSentinelName};
   std::string redis_version{server::resp::kRedisVersion};
   size_t workers = 1;
+  std::optional<uint64_t> container_bytes;
   size_t connections_max = 20'000;  // of each door
   Micros idle_timeout = Millis(75'000);
   Micros resp_idle_timeout{0};

@@ -33,8 +33,9 @@ uint64_t measure_heap(uint64_t limit) {
   mallctl("epoch", &epoch, &size, &epoch, size);
   const uint64_t allocated = statistic("stats.allocated");
   if (limit == 0) return allocated;
-  // The allocator keeps freed pages for ten seconds, and only for the thread that has used them.
-  const uint64_t kept_max = std::max<uint64_t>({(limit - std::min(limit, allocated)) / 8, limit / 32, 8_MiB});
+  // The allocator keeps freed pages for ten seconds, and only for the thread that has used them. It may keep few also
+  // far below the limit, because one large request can take all the rest before the next measurement.
+  const uint64_t kept_max = std::max<uint64_t>(limit / 64, 8_MiB);
   if (statistic(kFreedPages.c_str()) * static_cast<size_t>(::getpagesize()) > kept_max)
     mallctl(kPurge.c_str(), nullptr, nullptr, nullptr, 0);
   return allocated;

@@ -6,7 +6,7 @@
 namespace flux::main {
 
 // Returns the bytes that the program has allocated. Under a limit, it also makes the allocator return freed memory to
-// the system, the more of it the nearer the limit is. Limit 0: there is none.
+// the system. Limit 0: there is none.
 uint64_t measure_heap(uint64_t limit);
 
 }  // namespace flux::main

@@ -317,7 +317,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                         .default_level = &default_level_,
                         .traffic = &node_->traffic(),
                         .all_commands = &server::resp::command_table()});
-    paced_.emplace_back(*loops_[i], node_->kv(i), node_->traffic());
+    claiming_.emplace_back(*loops_[i], node_->kv(i), node_->memory_room());
+    paced_.emplace_back(*loops_[i], claiming_.back(), node_->traffic());
   }
   const auto settings = visible_settings(
       options, *node_, *requests_, fit, [this]() -> server::resp::Door& { return *resp_; },
@@ -355,6 +356,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                       {.listen = options.listen_http,
                        .connections_max = std::min(server::http::DoorOptions().connections_max, fit),
                        .waiting_bytes = &waiting_bytes_,
+                       .room = node_->memory_room(),
                        .extra_metrics =
                            [this](std::vector<prometheus::MetricFamily>& families) {
                              add_process_metrics(families, node_->stats(), resp_->stats());

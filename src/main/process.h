@@ -23,6 +23,7 @@
 #include "node/node.h"
 #include "observe/request_log.h"
 #include "rpc/server.h"
+#include "server/claiming_kv.h"
 #include "server/etcd/door.h"
 #include "server/http/door.h"
 #include "server/paced_kv.h"
@@ -99,6 +100,7 @@ class NodeProcess {
   std::unique_ptr<node::ForeignPeers> foreign_peers_;
   std::unique_ptr<server::access::Access> access_;
   std::vector<std::unique_ptr<client::FeedHub>> feeds_;  // one for each loop
+  std::deque<server::ClaimingKv> claiming_;              // likewise
   std::deque<server::PacedKv> paced_;                    // likewise
   std::unique_ptr<server::resp::Door> resp_;
   std::unique_ptr<server::http::Door> http_;

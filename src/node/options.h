@@ -86,7 +86,7 @@ struct World {
   uint64_t entropy;                          // different for every start of every node
   // Returns the number of bytes that the process uses; it is told the node's limit. Null: unknown.
   std::function<uint64_t(uint64_t limit)> memory_used;
-  const ByteBudget* waiting_bytes = nullptr;  // of the doors; may be null
+  ByteBudget* waiting_bytes = nullptr;  // of the doors; may be null
   // Reports an error after which the node cannot continue, and stops the process. Thread-safe; may be called more than
   // once.
   std::function<void(const Status&)> fatal;

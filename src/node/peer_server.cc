@@ -65,6 +65,14 @@ class Answer {
   uint64_t request_id_;
 };
 
+// The sender has waited for its own memory, but knows nothing of this node's.
+Status claim_memory(const Admission& admission, std::string_view request, MonoTime now,
+                    std::unique_ptr<MemoryRoom::Claim>& claim) {
+  if (request.size() <= api::kUnclaimedBytesMax || is_inner_step(request)) return {};
+  claim = std::make_unique<MemoryRoom::Claim>(admission.room());
+  return claim->insist(api::memory_for_request(request.size()), 2 * request.size(), now);  // also in the link's buffer
+}
+
 // Returns a callback that answers with a status, and after OK with the text.
 auto with_status(auto answer) {
   return [answer = std::move(answer)](const Result<std::string>& result) {
@@ -243,32 +251,33 @@ Status PeerServer::on_write(const Connection& connection, const net::FrameMessag
   std::string_view left = request;
   if (!api::take_origin(left)) return Status(ErrorCode::kCorruption, "a forwarded write has no origin");
   const Answer answer(connection, message.request_id, &workers_.owner(group_id).loop());
-  workers_.on_owner(group_id, connection->loop(),
-                    [this, group_id, answer, erases_only, only_in, lane, request = std::move(request)]() mutable {
-                      env::Loop& loop = workers_.owner(group_id).loop();
-                      const auto done = [this, answer, &loop, began = loop.now(),
-                                         trace = api::trace_of(request)](const api::WriteReply& reply) {
-                        std::string body;
-                        api::encode_results(body, reply);
-                        api::append_lineage(body, reply.position, reply.parts);
-                        answer(std::move(body));
-                        if (trace) report_trace(loop, began, *trace, reply);
-                      };
-                      Replica* replica = workers_.owner(group_id).find(group_id);
-                      // Until this node has seen the end of a recovery, a write would get a position on the old
-                      // timeline.
-                      if (replica == nullptr || (group_id != kControlGroup && workers_.owner(group_id).is_recovering()))
-                        return done({.status = Status(ErrorCode::kNotLeader, "no such group here")});
-                      const MonoTime deadline =
-                          workers_.owner(group_id).loop().now() + shared_.options.request_timeout.get();
-                      replica->writes().submit({.request = std::move(request),
-                                                .waiter = {.done = done,
-                                                           .deadline = deadline,
-                                                           .only_in = only_in,
-                                                           .may_reroute = false,
-                                                           .order = {.lane = lane}}},
-                                               erases_only);
-                    });
+  auto submit = [this, group_id, answer, erases_only, only_in, lane, request = std::move(request)]() mutable {
+    Worker& worker = workers_.owner(group_id);
+    env::Loop& loop = worker.loop();
+    Replica* const replica = worker.find(group_id);
+    // Until this node has seen the end of a recovery, a write would get a position on the old timeline.
+    const bool is_here = replica != nullptr && (group_id == kControlGroup || !worker.is_recovering());
+    std::unique_ptr<MemoryRoom::Claim> claim;
+    Status status = is_here ? Status() : Status(ErrorCode::kNotLeader, "no such group here");
+    if (is_here && !erases_only) status = claim_memory(shared_.admission, request, loop.now(), claim);
+    auto done = [this, answer, &loop, began = loop.now(), claim = std::move(claim),
+                 trace = api::trace_of(request)](const api::WriteReply& reply) {
+      std::string body;
+      api::encode_results(body, reply);
+      api::append_lineage(body, reply.position, reply.parts);
+      answer(std::move(body));
+      if (trace) report_trace(loop, began, *trace, reply);
+    };
+    if (!status.ok()) return done({.status = std::move(status)});
+    replica->writes().submit({.request = std::move(request),
+                              .waiter = {.done = std::move(done),
+                                         .deadline = loop.now() + shared_.options.request_timeout.get(),
+                                         .only_in = only_in,
+                                         .may_reroute = false,
+                                         .order = {.lane = lane}}},
+                             erases_only);
+  };
+  workers_.on_owner(group_id, connection->loop(), std::move(submit));
   return {};
 }
 

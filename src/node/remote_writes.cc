@@ -24,7 +24,7 @@ RemoteWrites::~RemoteWrites() {
 }
 
 void RemoteWrites::submit(WaitingWrite write) {
-  if (!has_room_for(write.request, unsent_.size() + sent_.size(), bytes_)) {
+  if (!has_room_for(write.request, unsent_.size() + sent_.size(), bytes_, worker_.admission().queue_bytes_max())) {
     return answer_later(worker_.loop(), std::move(write.waiter.done),
                         {.status = Status(ErrorCode::kOverloaded, "too many requests are waiting for a group")});
   }

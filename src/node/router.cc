@@ -132,7 +132,7 @@ void Router::wait(Waiting waiting, uint32_t attempts) {
                                               waiting.request);
   const bool over = worker_.admission().grace().end_of(deadline) <= now;
   const size_t bytes = bytes_of(waiting);
-  if (over || waiting_.size() >= kWaitingMax || waiting_bytes_ + bytes > api::kGroupQueuedBytesMax) {
+  if (over || waiting_.size() >= kWaitingMax || waiting_bytes_ + bytes > worker_.admission().queue_bytes_max()) {
     const Status why = over ? no_route(worker_.refusal())
                             : Status(ErrorCode::kOverloaded, "too many requests are waiting for a group");
     const api::Stages stages{.wait = worker_.admission().waits().count(longest)};

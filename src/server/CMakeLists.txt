@@ -4,6 +4,7 @@ flux_library(server
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc
     access/secret.cc access/subnet.cc access/user_table.cc
     access/audit_line.cc access/audit_log.cc audited_requests.cc dry_run.cc etcd_operations.cc gate.cc operations.cc paced_kv.cc
+    claiming_kv.cc
   DEPS admin commands doctor index types acl api env base
   USES absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json OpenSSL::Crypto)
 set_target_properties(flux_server PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
@@ -15,7 +16,7 @@ flux_test(server
   SOURCES change_json_test.cc open_feed_test.cc read_as_of_test.cc access/access_test.cc http/browser_test.cc
     access/audit_log_test.cc
     http/cluster_routes_test.cc http/http_test.cc http/users_test.cc resp/command_table_test.cc resp/parser_test.cc
-    resp/pending_reply_test.cc
+    resp/pending_reply_test.cc resp/pipeline/write_window_test.cc
     resp/resp_test.cc resp/users_test.cc resp/cluster/cluster_map_test.cc resp/cluster/cluster_test.cc
     resp/keys/scan_test.cc resp/pipeline/positions_test.cc resp/pipeline/runs_test.cc resp/pubsub/pubsub_test.cc
     resp/nodes/interests_test.cc resp/pipeline/mixed_pipeline_test.cc resp/tracking/tracking_test.cc wire/users_test.cc wire/wire_test.cc

@@ -95,6 +95,7 @@ class Connection::Stream final : public env::Stream {
   std::string& outbox() override { return it_->outbox(); }
   void wrote() override { it_->wrote(); }
   size_t unsent_bytes() const override { return it_->unsent_bytes(); }
+  size_t input_capacity() const override { return it_->input_capacity(); }
   void pause_reading() override { it_->pause_reading(); }
   void resume_reading() override { it_->resume_reading(); }
   void close_after_flush() override { it_->close_after_flush(); }

@@ -33,6 +33,7 @@ class Connection final : public env::StreamHandler, public SslOwner, public std:
   std::string& outbox() { return outbox_; }
   void wrote();
   size_t unsent_bytes() const;
+  size_t input_capacity() const { return unconsumed_.capacity(); }
   void pause_reading();
   void resume_reading();
   void close_after_flush();

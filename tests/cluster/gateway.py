@@ -3,6 +3,7 @@ import collections
 import contextlib
 import http.client
 import json
+import os
 import subprocess
 import sys
 
@@ -15,7 +16,7 @@ Answer = collections.namedtuple("Answer", "status headers body")
 class Gateway:
     """A context manager. At its end the gateway must stop cleanly on SIGTERM."""
 
-    def __init__(self, cluster, *flags, ready=True, tls=None):
+    def __init__(self, cluster, *flags, ready=True, tls=None, environment=None):
         """`flags`: names and values by turns. `tls`: an ssl.SSLContext for the HTTP port."""
         self.http, self.resp = free_ports(2)
         self.log = cluster.dir / f"gateway-{self.http}.log"
@@ -25,12 +26,14 @@ class Gateway:
         self.first_probe = "/readyz" if ready else "/health"
         self.tls = tls
         self.bin = cluster.bin
+        self.environment = os.environ | (environment or {})
         self.process = None
 
     def __enter__(self):
         with open(self.log, "ab") as log:
             words = [str(word) for pair in self.flags.items() for word in pair]
-            self.process = subprocess.Popen([self.bin / "fluxkv", "gateway", *words], stdout=log, stderr=log)
+            self.process = subprocess.Popen([self.bin / "fluxkv", "gateway", *words], stdout=log, stderr=log,
+                                            env=self.environment)
         try:
             wait_for("start of the gateway", lambda: self.process.poll() is not None or self.probe(self.first_probe) == 200)
             assert self.process.poll() is None, "the gateway did not start"

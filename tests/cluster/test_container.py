@@ -2,6 +2,7 @@
 The kernel judges the memory; `./x bench container` draws further cases."""
 import concurrent.futures
 import contextlib
+import http.client
 import random
 import re
 import socket
@@ -9,21 +10,34 @@ import socket
 import redis
 
 from cluster import Cluster, wait_for
+from gateway import Gateway
 from test_memory import resident_most
 from test_resp_door import bulk
 from test_startup import preload
 
 MIB = 1 << 20
 PATIENT = ["--request-timeout", "60s", "--election-timeout", "3s"]  # other tests share the processors
+CONTAINER_NAMES = "LD_PRELOAD", "CONTAINER_LIMIT"
 NOISE = random.Random(1).randbytes(128 * MIB)
+
+
+def enclose(cluster, mib):
+    (cluster.dir / "limit").write_text(str(mib * MIB))
+    first = cluster.nodes[0]
+    preload(first, "container", CONTAINER_LIMIT=str(cluster.dir / "limit"))
+    libraries = f"{cluster.environment.get('LD_PRELOAD', '')} {first.environment['LD_PRELOAD']}"
+    cluster.environment = cluster.environment | first.environment | {"LD_PRELOAD": libraries.strip()}
+    first.environment = {}
 
 
 def in_containers(mib, size=1, engine="memory", flags=()):
     cluster = Cluster(size, engine, [*PATIENT, *flags])
-    (cluster.dir / "limit").write_text(str(mib * MIB))
-    preload(cluster.nodes[0], "container", CONTAINER_LIMIT=str(cluster.dir / "limit"))
-    cluster.environment |= cluster.nodes[0].environment
+    enclose(cluster, mib)
     return cluster
+
+
+def gateway_before(cluster):
+    return Gateway(cluster, "--workers", 1, environment={name: cluster.environment[name] for name in CONTAINER_NAMES})
 
 
 def connect(node):
@@ -43,14 +57,14 @@ def fill_to(cluster, mib):
 
 
 def outcome(node, *commands):
-    """Returns whether the commands were served. Only a full memory or a full queue may refuse them."""
+    """Returns whether the commands were served. Only a full memory may refuse them."""
     pipeline = connect(node).pipeline(len(commands) > 1)
     for command in commands:
         pipeline.execute_command(*command)
     try:
         pipeline.execute()
     except redis.ResponseError as error:
-        assert re.search("(^|error: |because of: )(OOM|BUSY too many) ", str(error)), str(error)[-300:]
+        assert re.search("(^|error: |because of: )OOM ", str(error)), str(error)[-300:]
         return False
     return True
 
@@ -76,6 +90,94 @@ def test_large_writes_wait_for_each_other_and_refuse_no_small_one():
         for commands in [("SET", "k", NOISE)], [("SET", number, NOISE[:20 * MIB]) for number in range(6)]:
             assert not outcome(node, *commands)
         assert client.strlen("k") == 40 * MIB and not client.exists(0) and resident_most(node) <= 512
+
+
+def all_served(door, clients, *command):
+    with concurrent.futures.ThreadPoolExecutor(clients) as pool:
+        return all(pool.map(lambda _: outcome(door, command), range(clients)))
+
+
+def test_many_clients_wait_for_each_other_at_every_door():
+    with in_containers(512, 3) as cluster, gateway_before(cluster) as gateway:
+        fill_to(cluster, 150)
+        for door in cluster.leader(), cluster.follower(), gateway:
+            for clients, size in (300, 900_000), (5, 30_000_000):
+                assert all_served(door, clients, "SET", "k", memoryview(NOISE)[:size]), (door, size)
+        assert max(map(resident_most, [*cluster.nodes, gateway])) <= 512
+
+
+def put(door, value):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", door.http, timeout=120)) as connection:
+        connection.request("PUT", "/kv/k", value)
+        return connection.getresponse().status
+
+
+def test_uploads_over_http_wait_for_each_other():
+    with in_containers(512) as cluster, gateway_before(cluster) as gateway:
+        for door in cluster.nodes[0], gateway:
+            with concurrent.futures.ThreadPoolExecutor(150) as pool:
+                assert set(pool.map(put, [door] * 150, [memoryview(NOISE)[:4_000_000]] * 150)) == {204}
+        assert max(resident_most(cluster.nodes[0]), resident_most(gateway)) <= 512
+
+
+def test_clients_that_read_nothing_do_not_fill_the_container():
+    with in_containers(512) as cluster, gateway_before(cluster) as gateway:
+        assert outcome(gateway, ("SET", "k", NOISE[:900_000]))
+        for door in cluster.nodes[0], gateway:
+            with contextlib.ExitStack() as stack:
+                def opened(request, door=door, stack=stack):
+                    client = stack.enter_context(socket.create_connection(("127.0.0.1", door.resp), 60))
+                    client.sendall(request)
+                    assert client.recv(1, socket.MSG_PEEK)
+
+                for _ in range(60):
+                    opened(bulk("GET", "k") * 20)
+                assert outcome(door, ("SET", "small", 1)) and connect(door).get("k") == NOISE[:900_000]
+            with contextlib.ExitStack() as stack:
+                for _ in range(100):
+                    opened(bulk("SUBSCRIBE", "c"), stack=stack)
+                assert outcome(door, ("PUBLISH", "c", NOISE[:7_000_000])) and connect(door).ping()
+            assert resident_most(door) <= 512
+
+
+def test_a_write_through_a_gateway_is_refused_if_it_never_fits_into_the_node():
+    with in_containers(512) as cluster, gateway_before(cluster) as gateway:
+        fill_to(cluster, 320)
+        assert not outcome(gateway, ("SET", "k", NOISE[:60 * MIB])) and resident_most(cluster.nodes[0]) <= 512
+        assert outcome(gateway, ("SET", "k", NOISE[:MIB]))
+
+
+def test_a_request_is_refused_if_small_writes_have_taken_its_memory_while_it_came():
+    with in_containers(512) as cluster, socket.create_connection(("127.0.0.1", cluster.nodes[0].resp), 60) as slow:
+        node = cluster.nodes[0]
+        request = memoryview(bulk("SET", "k", NOISE[:100 * MIB]))
+        slow.sendall(request[:-10])
+        pipeline = connect(node).pipeline(False)
+        for number in range(6000):
+            pipeline.set(number, NOISE[:40_000])
+            if len(pipeline) == 100:
+                pipeline.execute()
+        slow.sendall(request[-10:])
+        assert slow.recv(4) == b"-OOM" and resident_most(node) <= 512
+
+
+def test_a_node_above_its_ceiling_deletes_many_keys_at_once():
+    with in_containers(128, flags=["--max-memory", "1GiB"]) as cluster:
+        client = connect(cluster.nodes[0])
+        keys = [f"key number {number}" for number in range(30_000)]
+        assert client.mset(dict.fromkeys(keys, 1))
+        fill_to(cluster, 100)
+        client.config_set("maxmemory", "20mb")
+        assert client.delete(*keys) == len(keys)
+
+
+def test_a_lone_client_does_not_wait_for_itself():
+    with in_containers(512) as cluster:
+        node = cluster.nodes[0]
+        fill_to(cluster, 150)
+        assert outcome(node, ("SET", "k", NOISE[:90 * MIB]))
+        pipeline = redis.Redis(port=node.resp, socket_timeout=25).pipeline(False)  # a reply would wait for 30 seconds
+        assert pipeline.get("k").set("k", NOISE[:900_000]).execute() == [NOISE[:90 * MIB], True]
 
 
 def test_a_cache_evicts_for_a_large_write_only_if_that_helps():
@@ -109,8 +211,8 @@ def test_a_reader_that_stalls_gives_way():
     with in_containers(512) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[0]
         # The ballast comes first, because the copies of a large write count as used memory for a while. The data, the
-        # unread reply and twice the next one then take 480 MiB, and replies may fill the memory to 464.
-        fill_to(cluster, 180)
+        # unread reply and three times the next one then take 500 MiB, and replies may fill the memory to 464.
+        fill_to(cluster, 140)
         for key in "ab":
             assert outcome(node, ("SET", key, NOISE[:60 * MIB]))
         stalled = stack.enter_context(socket.create_connection(("127.0.0.1", node.resp), 60))

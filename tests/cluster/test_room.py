@@ -193,6 +193,23 @@ def test_a_pipeline_stays_near_a_quota():
                 assert 100 <= client.dbsize() <= 160, (engine, client.dbsize())
 
 
+def test_a_pipeline_stays_near_the_quota_of_another_database():
+    forms = "COPY {0} {0} DB 1", "MULTI|SET own 1|SELECT 1|SET {0} {1}|SELECT 0|EXEC", "MOVE {0} 1"
+    with Cluster(1) as cluster:
+        client, other = connect(cluster.nodes[0]), connect(cluster.nodes[0], db=1)
+        assert other.set("first", 1)
+        cluster.ctl("quota", "set", "default", "--keys", "5000")
+        for (keys, size), form in itertools.product(((100, 0), (0, 205_000)), forms):
+            assert other.flushdb() and client.mset(dict.fromkeys(range(1000), "v" * 2000))
+            cluster.ctl("quota", "set", "1", "--keys", str(keys), "--bytes", str(size))
+            wait_use(cluster, keys=0, keys_max=keys, full=False)
+            pipeline = client.pipeline(False)
+            for words in (each for number in range(1000) for each in form.format(number, "v" * 2000).split("|")):
+                pipeline.execute_command(*words.split())
+            pipeline.execute(False)
+            assert 90 <= other.dbsize() <= 130, (keys, form, other.dbsize())
+
+
 def test_a_pipeline_that_stays_below_a_quota_is_not_refused():
     with Cluster(1) as cluster:
         cluster.ctl("quota", "set", "default", "--keys", "100", "--bytes", "100000")

@@ -77,6 +77,7 @@ class TcpStream::Impl final : public EpollLoop::Flushable,
   }
 
   size_t unsent_bytes() const { return outbox_.size() - sent_; }
+  size_t input_capacity() const { return unconsumed_.capacity(); }
 
   void pause_reading() { paused_ = true; }
 
@@ -284,6 +285,7 @@ void TcpStream::set_handler(StreamHandler* handler) { impl_->set_handler(handler
 std::string& TcpStream::outbox() { return impl_->outbox(); }
 void TcpStream::wrote() { impl_->wrote(); }
 size_t TcpStream::unsent_bytes() const { return impl_->unsent_bytes(); }
+size_t TcpStream::input_capacity() const { return impl_->input_capacity(); }
 void TcpStream::pause_reading() { impl_->pause_reading(); }
 void TcpStream::resume_reading() { impl_->resume_reading(); }
 void TcpStream::close_after_flush() { impl_->close_after_flush(); }

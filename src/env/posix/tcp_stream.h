@@ -46,6 +46,7 @@ class TcpStream final : public Stream {
   std::string& outbox() override;
   void wrote() override;
   size_t unsent_bytes() const override;
+  size_t input_capacity() const override;
   void pause_reading() override;
   void resume_reading() override;
   void close_after_flush() override;

@@ -12,6 +12,7 @@
 #include <mutex>
 #include <optional>
 
+#include "api/request_memory.h"
 #include "base/byte_budget.h"
 #include "base/memory_room.h"
 #include "base/status.h"
@@ -29,7 +30,7 @@ class Admission {
   // `system_bytes_max`: the system ends a process that uses more; 0: it does not.
   // `measure` returns the memory of the process. `waiting_bytes` may be null.
   explicit Admission(uint64_t memory_bytes_max, uint64_t system_bytes_max = 0, std::function<uint64_t()> measure = {},
-                     const ByteBudget* waiting_bytes = nullptr)
+                     ByteBudget* waiting_bytes = nullptr)
       : system_bytes_max_(system_bytes_max == 0 ? UINT64_MAX : system_bytes_max),
         waiting_bytes_(waiting_bytes),
         memory_bytes_max_(memory_bytes_max),
@@ -45,6 +46,9 @@ class Admission {
     room_->note_measured(bytes, saves + waiting, now);
     const uint64_t headroom = room_->ceiling() - std::min(room_->ceiling(), refusal_bytes());
     lasting_bytes_ = bytes - std::min(bytes, saves + std::min(room_->granted() + waiting, headroom));
+    if (waiting_bytes_ == nullptr || !room_->is_enforced()) return;
+    const uint64_t data = bytes - std::min(bytes, saves + room_->granted() + waiting);
+    waiting_bytes_->fit_into(std::max(room_->ceiling() - std::min(room_->ceiling(), data), kWaitingBytesMin));
   }
   void set_disk(DiskLevel level) { disk_ = level; }
   // The disk of another node is short, and that holds until `until`.
@@ -75,6 +79,12 @@ class Admission {
     const uint64_t others = lasting_bytes_ - std::min<uint64_t>(lasting_bytes_, evictable_bytes);
     const bool helps = wanted != 0 && std::max(others, max / 4) + wanted <= ceiling;
     return helps ? std::min(max, ceiling - wanted) : max;
+  }
+  // The bytes of writes that may wait in a queue. Each door holds its clients back, but a group may hear from many.
+  uint64_t queue_bytes_max() const {
+    const uint64_t used = memory_used_, ceiling = room_->ceiling();
+    const uint64_t free = used == 0 ? 0 : ceiling - std::min(ceiling, used);  // 0: nobody measures
+    return std::clamp<uint64_t>(free / 4, api::kGroupQueuedBytesMax, kQueueBytesMax);
   }
   bool is_disk_short() const { return disk_ != DiskLevel::kRoomy; }
   bool log_full() const { return disk_ == DiskLevel::kFull; }
@@ -125,8 +135,10 @@ class Admission {
   // The same for writes that copy so many bytes of stored values.
   Status check_memory_for_copies(uint64_t bytes) const {
     FLUX_RETURN_IF_ERROR(check_memory(false));
-    const uint64_t needed = kCopiesOfCopy * bytes;
-    const bool fits = !room_->is_enforced() || lasting_bytes_ + needed <= room_->ceiling();
+    const uint64_t needed = api::kCopiesOfValue * bytes;
+    // A copy cannot wait for claims, whose requests may be behind it. So only a large one gives way to them.
+    const uint64_t claimed = bytes > api::kRequestBytesMax ? room_->granted() : 0;
+    const bool fits = !room_->is_enforced() || lasting_bytes_ + claimed + needed <= room_->ceiling();
     return fits ? Status() : MemoryRoom::refusal(needed);
   }
 
@@ -135,13 +147,13 @@ class Admission {
     MonoTime until;
     uint64_t free_bytes = 0;
   };
+  static constexpr uint64_t kWaitingBytesMin = uint64_t{48} << 20;
+  static constexpr uint64_t kQueueBytesMax = uint64_t{1} << 30;
   static constexpr uint64_t kBufferBytes = uint64_t{256} << 20;
   // Snapshots may keep this part of the limit also on a full node, so that its deletions go on.
   static constexpr uint64_t kShareOfSaves = 32;
   static constexpr uint64_t kShareOfSavesAtFollowers = 8;
 
-  // A value that is copied exists as its contents, in the batch, and in the engine.
-  static constexpr uint64_t kCopiesOfCopy = 3;
   static constexpr uint64_t kProgramBytes = uint64_t{48} << 20;
   static constexpr uint64_t kHeadroomBytesMin = uint64_t{96} << 20;
 
@@ -164,7 +176,7 @@ class Admission {
   }
 
   const uint64_t system_bytes_max_;
-  const ByteBudget* const waiting_bytes_;
+  ByteBudget* const waiting_bytes_;
   std::atomic<uint64_t> memory_bytes_max_;
   const std::shared_ptr<MemoryRoom> room_;
   std::atomic<uint64_t> memory_used_ = 0;

@@ -62,8 +62,13 @@ Status locked_for_too_long() {
           "and 'fluxctl status'"};
 }
 
-Coordinator::Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, Writes writes)
-    : host_(host), replica_(replica), resolver_(resolver), rng_(replica.rng()), writes_(std::move(writes)) {}
+Coordinator::Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, QuotaGuard& quotas, Writes writes)
+    : host_(host),
+      replica_(replica),
+      resolver_(resolver),
+      quotas_(quotas),
+      rng_(replica.rng()),
+      writes_(std::move(writes)) {}
 
 Coordinator::~Coordinator() {
   lifetime_.end();
@@ -88,7 +93,8 @@ void Coordinator::add(WaitingWrite write) {
     status = {ErrorCode::kUnsupported, "this node runs no transactions"};
   const api::SessionRef session = std::exchange(program->request.session, {});
   program->client = session.client;
-  if (bytes_ >= api::kGroupQueuedBytesMax) status = {ErrorCode::kOverloaded, "too many transactions are waiting"};
+  if (bytes_ >= host_.admission().queue_bytes_max())
+    status = {ErrorCode::kOverloaded, "too many transactions are waiting"};
   std::string_view outer = program->asked.view();
   const std::optional<api::Origin> origin = api::take_origin(outer);
   TxnJob job{.waiter = std::move(write.waiter),
@@ -177,7 +183,7 @@ void Coordinator::start_next() {
   if (queue_.empty() || !replica_.leads_with_newest_state()) return;
   std::set<uint64_t> busy_lanes;
   for (const auto& [number, batch] : batches_) {
-    if (!batch->is_slow && !batch->jobs.empty()) return;
+    if (!batch->is_slow && (!batch->jobs.empty() || is_near_quota_)) return;
     for (const TxnJob& job : batch->jobs) busy_lanes.insert(job.lane());
   }
   std::vector<TxnJob> jobs, passed;
@@ -193,9 +199,18 @@ void Coordinator::start_next() {
     // A repeated request must find the reply of its first copy.
     if (!is_behind && job.session.client != 0 && !in_sessions.emplace(job.session.client, job.session.sequence).second)
       break;
+    // The quotas judge a request only now, when they have counted the batches before it.
+    if (!is_behind && quotas_.has_quotas() && api::is_txn_step(job.program->asked.view())) {
+      if (!jobs.empty() && quotas_.is_ahead_of_measure()) break;
+      if (const Status room = quotas_.check_transaction(job.program->request.view()); !room.ok()) {
+        fail(job, room);
+        continue;
+      }
+    }
     (is_behind ? passed : jobs).push_back(std::move(job));
   }
   for (; !passed.empty(); passed.pop_back()) queue_.push_front(std::move(passed.back()));
+  is_near_quota_ = quotas_.is_near_step();
   if (!jobs.empty()) start(std::move(jobs), {});
 }
 
@@ -454,9 +469,10 @@ std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& i
 void Coordinator::on_decided(uint64_t number, const api::WriteReply& reply) {
   TxnBatch* const batch = find(number);
   if (batch == nullptr) return;
+  if (!batch->jobs.empty()) return on_failure(*batch, reply.status);  // it was not proposed
   // The state has the decision, or the participants learn from the next leader.
-  if (batch->jobs.empty()) return void(batches_.erase(number));
-  on_failure(*batch, reply.status);  // it was not proposed
+  batches_.erase(number);
+  if (is_near_quota_) start_soon();
 }
 
 bool Coordinator::is_aborted(const kv::Push& push) {

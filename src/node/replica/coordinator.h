@@ -18,6 +18,7 @@
 #include "base/lifetime.h"
 #include "base/rng.h"
 #include "env/scoped_timer.h"
+#include "node/replica/quota_guard.h"
 #include "node/replica/resolver.h"
 #include "node/replica/txn_batch.h"
 
@@ -42,7 +43,7 @@ class Coordinator {
     std::function<void(WaitingWrite)> send_elsewhere;
   };
 
-  Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, Writes writes);
+  Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resolver, QuotaGuard& quotas, Writes writes);
   ~Coordinator();
 
   // Takes a request, or a kv::Run with one. REQUIRES: the replica leads, and has checked the request.
@@ -122,6 +123,8 @@ class Coordinator {
   TxnHost& host_;
   ReplicaContext& replica_;
   Resolver& resolver_;
+  QuotaGuard& quotas_;
+  bool is_near_quota_ = false;  // the next batch waits until the newest one is applied, and so counted
   Rng& rng_;
   const Writes writes_;
   std::deque<TxnJob> queue_;

@@ -4,6 +4,7 @@
 
 #include "api/command_scope.h"
 #include "api/request_codec.h"
+#include "api/request_memory.h"
 #include "types/table.h"
 
 namespace flux::node {
@@ -40,7 +41,7 @@ Status check_keys(const QuotaAccount& account, const api::Command& command, size
 Status check_command(const QuotaAccount& account, const api::Command& command, bool stays_in_keyspace, KeyExists exists,
                      bool drains) {
   // Such a value would drive all other keys out of a cache.
-  if (account.quota.bytes != 0 && carried_bytes(command) > account.quota.bytes) {
+  if (account.quota.bytes != 0 && api::carried_bytes(command) > account.quota.bytes) {
     return {ErrorCode::kOutOfMemory, fmt::format("the value is larger than the quota of {} bytes of keyspace {}",
                                                  account.quota.bytes, account.name)};
   }
@@ -107,19 +108,6 @@ SpaceUse QuotaAccount::cap() const {
 api::QuotaUse QuotaAccount::describe() const {
   const std::lock_guard lock(mutex_);
   return {name, quota, {bytes_, keys_, standing_.requests_per_second}, standing_.is_complete && !is_outdated_, evicts_};
-}
-
-size_t carried_bytes(const api::Command& command) {
-  return std::visit(Overloaded{[](const api::Put& put) { return put.value.size(); },
-                               [](const api::Append& append) { return append.value.size(); },
-                               [](const api::SetRange& range) { return range.value.size(); },
-                               [](const api::HashPut& put) { return put.pairs.size(); },
-                               [](const api::Restore& restore) { return restore.contents.size(); },
-                               [](const api::Operation& operation) {
-                                 return operation.has(api::Operation::kGrows) ? operation.arguments.size() : 0;
-                               },
-                               [](const auto&) { return size_t{0}; }},
-                    command);
 }
 
 bool takes_away(const api::Command& command) {

@@ -105,8 +105,6 @@ struct Quotas {
   api::Traffic traffic;
 };
 
-// The bytes of values that a command brings.
-size_t carried_bytes(const api::Command& command);
 // Whether a command changes data, and only removes or moves it.
 bool takes_away(const api::Command& command);
 

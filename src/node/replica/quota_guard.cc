@@ -1,10 +1,13 @@
 #include "node/replica/quota_guard.h"
 
+#include <absl/container/inlined_vector.h>
+
 #include <algorithm>
 #include <functional>
 
 #include "api/command_scope.h"
 #include "api/request_codec.h"
+#include "api/request_memory.h"
 #include "base/text.h"
 #include "kv/collection_format.h"
 
@@ -26,26 +29,51 @@ bool keeps_size(const api::Command& command) {
   return std::holds_alternative<api::SetExpiry>(command) || std::holds_alternative<api::Look>(command);
 }
 
+// The accounts of the keyspaces to which the request may add: its own, and those that it selects or copies to.
+absl::InlinedVector<QuotaAccount*, 2> accounts_of(const QuotaAccounts& all, const api::WriteRequest& request) {
+  absl::InlinedVector<QuotaAccount*, 2> found;
+  const auto add = [&](api::KeyspaceRef keyspace) {
+    const auto account = all.find(keyspace.id);
+    if (account != all.end() && std::ranges::count(found, account->second.get()) == 0)
+      found.push_back(account->second.get());
+  };
+  add(request.keyspace);
+  for (const api::Command& command : request.commands) {
+    if (const auto* const use = std::get_if<api::UseKeyspace>(&command)) add(use->keyspace);
+  }
+  return found;
+}
+
 }  // namespace
 
 QuotaGuard::QuotaGuard(ReplicaContext& replica) : replica_(replica), quotas_(replica.host().admission().quotas()) {}
 
-Status QuotaGuard::check(std::string_view request) {
-  api::DecodedRequest decoded;
-  return api::decode_one_request(request, decoded).ok() ? check(decoded.view()) : Status();
-}
-
 Status QuotaGuard::check(const api::WriteRequest& request) {
   if (replica_.is_control()) return {};
   const QuotaAccounts& accounts = accounts_.get();
-  const auto own = accounts.find(request.keyspace.id);
-  if (own != accounts.end()) measure(*own->second);
+  const auto touched = accounts_of(accounts, request);
+  for (QuotaAccount* const account : touched) measure(*account);
   FLUX_RETURN_IF_ERROR(
       check_quotas(accounts, request.keyspace, request.commands, std::bind_front(&QuotaGuard::exists, this)));
-  if (own == accounts.end()) return {};
-  FLUX_RETURN_IF_ERROR(note_growth(*own->second, request));
-  if (!is_scanned(*own->second) || std::ranges::all_of(request.commands, keeps_size)) return {};
-  if (std::string bytes; api::append_request(bytes, request).ok()) meters_[own->first].written += bytes.size();
+  for (const QuotaAccount* const account : touched) {
+    FLUX_RETURN_IF_ERROR(note_growth(*account, request));
+    if (!is_scanned(*account) || std::ranges::all_of(request.commands, keeps_size)) continue;
+    if (std::string bytes; api::append_request(bytes, request).ok())
+      meters_[account->keyspace.id].written += bytes.size();
+  }
+  return {};
+}
+
+// The source of a copy may be in another group, so its size is not known. It counts as a large one.
+Status QuotaGuard::check_transaction(const api::WriteRequest& request) {
+  FLUX_RETURN_IF_ERROR(check(request));
+  api::KeyspaceCursor cursor(request.keyspace);
+  for (const api::Command& command : request.commands) {
+    cursor.advance(command);
+    const auto* const copy = std::get_if<api::Copy>(&command);
+    if (copy != nullptr && (!copy->remove_source || cursor.of_key(1) != cursor.present()))
+      note_copies(cursor.of_key(1).id, api::kValueBytesMax);
+  }
   return {};
 }
 
@@ -61,16 +89,21 @@ Status QuotaGuard::note_growth(const QuotaAccount& account, const api::WriteRequ
   const auto* const script = request.commands.empty() ? nullptr : std::get_if<api::Script>(&request.commands.back());
   Growth& growth = growths_.try_emplace(account.keyspace.id, Growth{.step = account.step()}).first->second;
   SpaceUse more{.bytes = script != nullptr ? script->bytes.size() : 0};
+  api::KeyspaceCursor cursor(request.keyspace);
   for (const api::Command& command : request.commands) {
+    cursor.advance(command);
+    if (cursor.of_key(1).id != account.keyspace.id) continue;
+    const bool comes_from_elsewhere =
+        std::holds_alternative<api::Copy>(command) && cursor.of_key(1) != cursor.present();
     // A script may make the keys that it declares.
     const bool is_declared = script != nullptr && std::holds_alternative<api::Compare>(command);
-    if (!is_declared && api::erases_only({&command, 1})) continue;
-    more.bytes += carried_bytes(command);
+    if (!is_declared && !comes_from_elsewhere && api::erases_only({&command, 1})) continue;
+    more.bytes += api::carried_bytes(command);
     const api::CommandScope scope = api::scope_of(command);
-    for (const api::KeyAccess& each : scope.keys()) {
+    for (const api::KeyAccess& each : scope.keys().subspan(comes_from_elsewhere ? 1 : 0)) {
       more.bytes += each.key.size();
       more.keys += growth.step.keys > kKeysLookedUpMax ||
-                   (!exists(request.keyspace, each.key) && growth.new_keys.insert(fnv1a(each.key)).second);
+                   (!exists(account.keyspace, each.key) && growth.new_keys.insert(fnv1a(each.key)).second);
     }
   }
   if (script != nullptr) more.keys = std::max<uint64_t>(more.keys, 1);  // it need not declare them
@@ -90,6 +123,13 @@ void QuotaGuard::note_copies(KeyspaceId keyspace, uint64_t bytes) {
 void QuotaGuard::add(Growth& growth, SpaceUse more) {
   growth.amount += more;
   is_ahead_ = is_ahead_ || growth.amount.bytes >= growth.step.bytes || growth.amount.keys >= growth.step.keys;
+}
+
+bool QuotaGuard::is_near_step() const {
+  return std::ranges::any_of(growths_, [](const auto& each) {
+    const Growth& growth = each.second;
+    return growth.amount.bytes >= growth.step.bytes / 8 || growth.amount.keys >= growth.step.keys / 8;
+  });
 }
 
 void QuotaGuard::forget_growth() {

@@ -21,14 +21,17 @@ class QuotaGuard {
 
   // False spares the checks.
   bool has_quotas() { return !accounts_.get().empty(); }
-  // As check_quotas(). The second form takes an encoded request. kTooLarge: a mixed run may add more than a step.
+  // As check_quotas(). kTooLarge: a mixed run may add more than a step.
   Status check(const api::WriteRequest& request);
-  Status check(std::string_view request);
+  // The same for a request that a coordinator will run.
+  Status check_transaction(const api::WriteRequest& request);
   // The request that has just passed will copy so many stored bytes.
   void note_copies(KeyspaceId keyspace, uint64_t bytes);
 
   // Whether the requests that have passed may add more than QuotaAccount::step(). Then the next ones cannot be judged.
   bool is_ahead_of_measure() const { return is_ahead_; }
+  // Whether they may add a good part of it.
+  bool is_near_step() const;
   bool has_growth() const { return !growths_.empty(); }
   // Call it when those requests are applied.
   void forget_growth();

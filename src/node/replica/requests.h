@@ -233,10 +233,9 @@ class Waiters {
 };
 
 // Whether a queue of so many requests and bytes takes another one. `request` may be empty if it is no step.
-inline bool has_room_for(std::string_view request, size_t requests, size_t bytes) {
-  if (requests < api::kGroupRequestsMax && bytes < api::kGroupQueuedBytesMax) return true;
-  return requests < 2 * api::kGroupRequestsMax && bytes < 2 * api::kGroupQueuedBytesMax &&
-         kv::serves_held_locks(request);
+inline bool has_room_for(std::string_view request, size_t requests, size_t bytes, size_t bytes_max) {
+  if (requests < api::kGroupRequestsMax && bytes < bytes_max) return true;
+  return requests < 2 * api::kGroupRequestsMax && bytes < 2 * bytes_max && kv::serves_held_locks(request);
 }
 
 }  // namespace flux::node

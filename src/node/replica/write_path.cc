@@ -64,7 +64,7 @@ WritePath::WritePath(const Parts& parts, Reads reads)
       evictor_(parts.evictor),
       reads_(std::move(reads)),
       gate_(state_machine_, parts.waits, queue_, host_.replica_options().election_timeout_max),
-      coordinator_(host_, replica_, resolver_,
+      coordinator_(host_, replica_, resolver_, quotas_,
                    {.submit = [this](WaitingWrite write) { submit(std::move(write), true); },
                     .send_elsewhere = [this](WaitingWrite write) { send_elsewhere(std::move(write)); }}),
       scripts_(host_, state_machine_, queue_, coordinator_, resolver_, [this] { replica_.wake(); }) {}
@@ -77,7 +77,7 @@ Status WritePath::admit(bool erases_only, std::string_view request) {
   if (!replica_.running())
     return Status(ErrorCode::kUnavailable, "this replica has stopped: " + replica_.halted.message());
   if (replica_.is_retiring) return Status(ErrorCode::kUnavailable, "this node's replica of the group is being removed");
-  if (!has_room_for(request, replica_.requests(), queue_.bytes())) [[unlikely]] {
+  if (!has_room_for(request, replica_.requests(), queue_.bytes(), host_.admission().queue_bytes_max())) [[unlikely]] {
     const bool has_many = replica_.requests() >= api::kGroupRequestsMax;
     return {ErrorCode::kOverloaded,
             has_many ? "too many requests are waiting" : "too many bytes are waiting to be written"};
@@ -267,9 +267,7 @@ void WritePath::retry_deferred() {
 
 bool WritePath::take_step(WaitingWrite& write) {
   const kv::Step step = kv::step_of(write.request).value();  // check_proposal() has decoded it
-  if (const auto* const run = std::get_if<kv::Run>(&step)) {
-    if (const Status room = quotas_.has_quotas() ? quotas_.check(run->request) : Status(); !room.ok())
-      return refuse(std::move(write.waiter), room), true;
+  if (std::holds_alternative<kv::Run>(step)) {
     scripts_.expect_locks();
     coordinator_.add(std::move(write));
     return true;

@@ -10,6 +10,7 @@
 
 #include "api/key_text.h"
 #include "api/limits.h"
+#include "api/request_memory.h"
 #include "base/entropy.h"
 #include "server/http/browser_guard.h"
 #include "server/http/chunked_body.h"
@@ -30,6 +31,7 @@ constexpr size_t kUnconsumedBytesMax = 72 * 1024;
 // some of the answer must leave.
 constexpr Micros kRequestTimeout = Millis(10'000);
 constexpr size_t kBodyStepBytes = 64 * 1024;
+constexpr Micros kClaimPause = Millis(10);
 // A client that is refused in the middle of a request may still send. If the connection closed at once, the refusal
 // could be lost with it (RFC 9112, section 9.6).
 constexpr Micros kLingerTime = Millis(2'000);
@@ -278,6 +280,22 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
       if (waited) stream_->resume_reading();
       return reject(error_response(refusal_));
     }
+    begin_body(waited);
+  }
+
+  // Reads the body once the memory has room for it. `waited`: reading is paused.
+  void begin_body(bool waited) {
+    const uint64_t bytes = is_complete() ? 0 : parser_->content_length().value_or(0);
+    if (options_.room != nullptr && bytes > api::kUnclaimedBytesMax) {
+      if (claim_ == nullptr) claim_ = std::make_unique<MemoryRoom::Claim>(options_.room);
+      const uint64_t needed = api::memory_for_request(bytes);
+      const MemoryRoom::Claim::Answer answer = claim_->ask(needed, needed, loop_.now());
+      if (answer == MemoryRoom::Claim::Answer::kWait) return await_memory();
+      if (answer == MemoryRoom::Claim::Answer::kRefused) {
+        if (waited) stream_->resume_reading();
+        return reject(error_response(MemoryRoom::refusal(needed)));
+      }
+    }
     // Clients wait for this before they send a large body (RFC 9110, section 10.1.1).
     const auto& header = parser_->get();
     const bool waits = beast::token_list(header[beast::field::expect]).exists("100-continue");
@@ -286,6 +304,16 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     }
     if (!waited) return;
     is_complete() ? answer() : stream_->resume_reading();
+  }
+
+  void await_memory() {
+    logging_in_ = true;
+    stream_->pause_reading();
+    watch_progress();
+    loop_.call_after(kClaimPause, [self = shared_from_this()] {
+      self->logging_in_ = false;
+      self->closing_ ? self->claim_.reset() : self->begin_body(true);
+    });
   }
 
   void answer() {
@@ -334,6 +362,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   }
 
   void send(Response response) {
+    claim_.reset();
     if (closing_) return note_end(response);
     if (response.body.size() > ByteShare::kSmallBytes && waiting_bytes_.is_budget_exceeded()) {
       response = error_response(Status(ErrorCode::kUnavailable, kTooMuchUnderWay));
@@ -430,7 +459,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
     begin_request(stream_->unsent_bytes() > ByteShare::kSmallBytes ? kRequestTimeout : options_.idle_timeout);
     count_waiting_bytes();
     must_drain_ =
-        stream_->unsent_bytes() > (waiting_bytes_.is_budget_exceeded() ? ByteShare::kSmallBytes : kUnsentBytesMax);
+        stream_->unsent_bytes() > (waiting_bytes_.is_budget_tight() ? ByteShare::kSmallBytes : kUnsentBytesMax);
     if (!must_drain_) go_on();
   }
 
@@ -458,6 +487,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   std::unique_ptr<env::Stream> stream_;
   std::function<void()> on_closed_;
   ByteShare waiting_bytes_;
+  std::unique_ptr<MemoryRoom::Claim> claim_;  // of a large body, until its answer
   std::optional<beast::request_parser<beast::string_body>> parser_;
   std::optional<ChunkedBody> chunks_;  // if set, it reads the body instead of parser_
   env::TimerId timeout_;
@@ -474,7 +504,7 @@ class Connection final : public env::StreamHandler, public std::enable_shared_fr
   Sender sender_ = Sender::kProgram;
   bool is_scripted_ = false;  // a script of the console has made the request
   bool is_judged_ = false;
-  bool logging_in_ = false;  // its body waits until its user is known
+  bool logging_in_ = false;  // its body waits until its user is known, and has room
   bool answering_ = false;
   bool must_drain_ = false;  // the next request waits until all answers are sent
   bool keep_alive_ = true;

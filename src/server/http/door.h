@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/byte_budget.h"
+#include "base/memory_room.h"
 #include "env/net.h"
 #include "server/http/routes.h"
 #include "server/loop_services.h"
@@ -17,7 +18,8 @@ struct DoorOptions {
   size_t connections_max = 1024;
   // As for the other doors.
   ByteBudget* waiting_bytes = nullptr;
-  AddMetrics extra_metrics;  // called for every scrape, on any of the loops
+  std::shared_ptr<MemoryRoom> room = {};  // a large body waits for it; null: the memory has no limit
+  AddMetrics extra_metrics;               // called for every scrape, on any of the loops
   const Operations* operations = &node_operations();
   // How long a connection that was answered may wait with its next request.
   Micros idle_timeout = Millis(10'000);

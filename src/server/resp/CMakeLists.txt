@@ -17,6 +17,7 @@ flux_library(server_resp
     operators/idle_clients.cc operators/refused_commands.cc pubsub/audiences.cc pubsub/pubsub_counts.cc keys/commands_swap.cc
     pipeline/client_room.cc pipeline/mixed_pipeline.cc pipeline/mixed_pipeline_links.cc nodes/interests.cc nodes/commit_order.cc
     nodes/confirmations.cc nodes/deliveries.cc pubsub/session_publishing.cc tracking/session_redirections.cc
+    pipeline/write_window.cc
   DEPS server commands index lua rdb types api env base
   USES absl::flat_hash_map absl::strings)
 

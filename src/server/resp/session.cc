@@ -81,6 +81,15 @@ bool claim_memory(Session& session, const ClientRoom::Size& size, Status& refusa
   return *is_granted;
 }
 
+// Returns false if the next request, a write, must wait for those of other clients; the session is paused then.
+bool enter_window(Session& session, size_t bytes) {
+  WriteWindow::Share& share = session.replies().room().writes();
+  if (share.admits(bytes)) [[likely]]
+    return true;
+  share.await(bytes, [pause = Pause(session, Wait::kOtherClients)]() mutable { pause.end(); });
+  return false;
+}
+
 void show_to_monitors(Session& session, Arguments arguments) {
   static const uint32_t kAdmin = acl::find_category("admin");
   if ((acl::commands()[session.command().rule].categories & kAdmin) != 0) return;
@@ -205,7 +214,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     }
     size_t size = 0;
     Parsed parsed = parser_.parse(data.substr(consumed), size);
-    if (parsed == Parsed::kIncomplete && ClientRoom::is_large(parser_.announced().bytes)) [[unlikely]] {
+    if (parsed == Parsed::kIncomplete && ClientRoom::is_large_request(parser_.announced().bytes)) [[unlikely]] {
       if (!claim_memory(*this, size_of(parser_.announced(), is_queuing() ? transaction_->bytes() : 0),
                         current_.refusal))
         continue;
@@ -213,6 +222,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     }
     if (parsed == Parsed::kIncomplete) {
       if (!replies_.is_budget_exceeded() || data.size() - consumed <= waiting_budget(kPartBytesMax)) break;
+      if (replies_.room().has_claim() && context_.controls.process.room->is_enforced()) break;
       FLUX_PROBE("the clients of a node send and ask for more than it can hold");
       current_.touch = {};
       close_after_reply();
@@ -254,10 +264,18 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
       hold_back(Wait::kClientPause);
       break;
     }
-    if (is_queuing() && ClientRoom::is_large(transaction_->bytes()) && !transaction_->is_aborted) [[unlikely]] {
+    if (is_queuing() && ClientRoom::is_large_request(transaction_->bytes()) && !transaction_->is_aborted) [[unlikely]] {
       const bool needs_claim = current_.refusal.ok() && current_.command != nullptr &&
                                (is_queued(*current_.command) || current_.command->in_multi == InMulti::kCommits);
       if (needs_claim && !claim_memory(*this, {.bytes = transaction_->bytes() + size}, current_.refusal)) continue;
+    }
+    if (!is_queuing() && replies_.room().has_claim()) [[unlikely]] {
+      const size_t buffers = std::max(size, backlog_.capacity() + replies_.stream().input_capacity());
+      const ClientRoom::Size whole{.bytes = size, .arguments = parser_.arguments().size(), .buffer_bytes = buffers};
+      if (!claim_memory(*this, whole, current_.refusal)) continue;
+    }
+    if (current_.touch.effect == Effect::kWrite || current_.touch.is_message) {
+      if (!enter_window(*this, size + (is_queuing() ? transaction_->bytes() : 0))) continue;
     }
     current_.bytes = size;
     current_.has_followers = consumed + size < data.size();
@@ -282,6 +300,7 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
   if (reads_.has_unsent_runs()) reads_.send_runs();
   if (std::exchange(has_write_runs_, false)) context_.kv.send_runs();
   if (closing_ || replies_.is_closed()) consumed = data.size();
+  replies_.room().writes().end_turn();
   input_bytes_ = data.size() - consumed;
   count_waiting();
   return consumed;
@@ -358,7 +377,7 @@ uint64_t Session::open_slot() {
   }
   if (current_.form != Form::kInRound) order_.begin(current_.touch, current_.command);
   if (current_.touch.effect == Effect::kWrite || current_.touch.is_message)
-    write_bytes_ += replies_.back().write_bytes = current_.bytes;
+    replies_.room().writes().set_under_way(write_bytes_ += replies_.back().write_bytes = current_.bytes);
   return replies_.next() - 1;
 }
 
@@ -432,7 +451,7 @@ void Session::count_waiting() {
 void Session::finish(uint64_t number) {
   if (const ReplySlot& slot = replies_.at(number); !slot.done) [[likely]] {
     if (!slot.is_queued) order_.end(slot.touch);
-    write_bytes_ -= slot.write_bytes;
+    if (slot.write_bytes != 0) replies_.room().writes().set_under_way(write_bytes_ -= slot.write_bytes);
     replies_.finish(number);
   } else {
     replies_.write_done();

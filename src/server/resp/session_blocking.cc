@@ -18,6 +18,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
     const auto check_rights = [this, &session, &blocking] {
       return session.principal().check(use_of(blocking, blocked_->words()));
     };
+    session.replies().at(pending.slot()).claim.reset();  // the wait may last for ever
     auto done = [this, self = std::move(pending), &blocking](const BlockingCall::Outcome& outcome) mutable {
       if (self->tracking() != nullptr && !outcome.answer.empty()) {
         self->tracking()->on_unblocked(self.slot(), blocking, blocked_->words());

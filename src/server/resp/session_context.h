@@ -20,6 +20,7 @@
 #include "server/resp/door_stats.h"
 #include "server/resp/operators/controls.h"
 #include "server/resp/pipeline/large_values.h"
+#include "server/resp/pipeline/write_window.h"
 #include "server/resp/pubsub/pubsub.h"
 #include "server/resp/pubsub/relayed_channels.h"
 #include "server/resp/pubsub/subscriptions.h"
@@ -154,6 +155,7 @@ struct SessionContext {
   bool hides_cluster = false;  // see DoorOptions
   std::optional<api::TrafficGate> traffic = {};
   LargeValues large_values = {};
+  WriteWindow write_window{loop};
 };
 
 // Nodes of cluster version 2 take notify-keyspace-events from a broadcast. Not in a gateway.

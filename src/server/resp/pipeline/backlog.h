@@ -10,6 +10,7 @@ class Backlog {
  public:
   bool empty() const { return bytes_.empty(); }
   size_t size() const { return bytes_.size() - begin_; }
+  size_t capacity() const { return bytes_.capacity(); }
   std::string_view view() const { return std::string_view(bytes_).substr(begin_); }
   void append(std::string_view more) { bytes_.append(more); }
   // Frees the memory when half of it is consumed, so that each byte is copied about once.

@@ -1,4 +1,5 @@
-// Lets the large requests and replies of one connection wait for memory (base/memory_room.h).
+// Lets the large requests and replies of one connection wait for memory (base/memory_room.h), and its writes for those
+// of other connections (write_window.h).
 //
 // Owned by the connection.
 #pragma once
@@ -7,6 +8,7 @@
 #include <memory>
 #include <optional>
 
+#include "api/request_memory.h"
 #include "base/memory_room.h"
 #include "base/portion.h"
 #include "server/resp/session_context.h"
@@ -16,24 +18,28 @@ namespace flux::server::resp {
 class ClientRoom {
  public:
   // The context must outlive the room, or its detach().
-  explicit ClientRoom(SessionContext& context) : context_(context) {}
+  explicit ClientRoom(SessionContext& context) : context_(context), writes_(context.write_window) {}
 
-  // A smaller request or reply never waits for memory.
-  static bool is_large(size_t bytes) { return bytes > waiting_budget(1_MiB); }
+  // A smaller request never waits for memory.
+  static bool is_large_request(size_t bytes) { return bytes > waiting_budget(api::kUnclaimedBytesMax); }
+
+  WriteWindow::Share& writes() { return writes_; }
 
   // A request as far as it is known, and as it will probably end.
   struct Size {
     size_t bytes = 0;
     size_t arguments = 0;
     size_t expected_bytes = 0;
+    size_t buffer_bytes = 0;  // not 0: the request has arrived, in buffers that take so much memory
   };
   // Claims the memory of the next request. Returns whether it may go on, or the error that it must be refused with.
   Result<bool> claim(const Size& size);
+  bool has_claim() const { return claim_ != nullptr; }
   // The claim ends with the result.
   std::unique_ptr<MemoryRoom::Claim> take_claim() { return std::move(claim_); }
 
-  // Whether a reply of so many bytes should wait, because other clients hold the memory. `own_bytes`: what this client
-  // has yet to read. After half a minute, no reply waits any more.
+  // Whether a reply of so many bytes should wait, because other clients hold the memory. `own_bytes`: the replies and
+  // requests that wait in this connection. After half a minute, no reply waits any more.
   bool reply_must_wait(size_t bytes, size_t own_bytes);
 
   // Whether the client has read nothing of its large replies since earlier calls, for long.
@@ -47,7 +53,9 @@ class ClientRoom {
 
  private:
   SessionContext& context_;
+  WriteWindow::Share writes_;
   std::unique_ptr<MemoryRoom::Claim> claim_;
+  MonoTime claimed_at_;
   std::optional<MonoTime> reply_waits_since_;
   MonoTime looked_at_readers_;
   size_t seen_unread_bytes_ = 0;

@@ -84,7 +84,7 @@ bool ReadPipeline::answer_read(uint64_t number, const api::ReadReply& answer, bo
   if ((is_unusable || is_overtaken(number)) && !replies_.is_closed()) return false;
   size_t bytes = answer.status.code() == ErrorCode::kOutOfMemory ? api::kReplyBytesMax : 1;
   for (const api::Item& item : answer.items) bytes += item.value.size();
-  if (!has_room(number) || (ClientRoom::is_large(bytes) && waits_for_memory(answer, bytes))) {
+  if (!has_room(number) || (replies_.may_wait_for_memory(bytes) && waits_for_memory(answer, bytes))) {
     repeated_max_ = std::clamp<size_t>(kUnsentBytesMax / bytes, 1, kRepeatedMax);
     return false;
   }
@@ -119,7 +119,7 @@ bool ReadPipeline::has_room(uint64_t number) const {
 
 // The memory must hold the reply, and the next answer, which is made before anybody knows its size.
 bool ReadPipeline::waits_for_memory(const api::ReadReply& answer, size_t bytes) {
-  if (replies_.is_closed() || !replies_.room().reply_must_wait(2 * bytes, replies_.unread_bytes())) return false;
+  if (replies_.is_closed() || !replies_.reply_must_wait(2 * bytes)) return false;
   if (context_.large_values.find(answer) != nullptr) return false;
   if (!std::exchange(awaits_memory_, true)) await_memory(3 * bytes);
   return true;
@@ -128,7 +128,7 @@ bool ReadPipeline::waits_for_memory(const api::ReadReply& answer, size_t bytes) 
 void ReadPipeline::await_memory(size_t bytes) {
   replies_.room().retry_later([this, held = ReadOwnerPtr(&owner_), bytes] {
     if (replies_.is_closed()) return;
-    if (replies_.room().reply_must_wait(bytes, replies_.unread_bytes())) return await_memory(bytes);
+    if (replies_.reply_must_wait(bytes)) return await_memory(bytes);
     awaits_memory_ = false;
     repeat_postponed();
   });

@@ -180,8 +180,15 @@ class ReplyQueue {
   }
   // Counts them in SessionContext::waiting_bytes, with so many bytes of requests.
   void count_waiting(size_t request_bytes) {
+    request_bytes_ = request_bytes;
     waiting_bytes_.set(closed_ ? 0 : unread_bytes() - held_bytes_ + request_bytes);
   }
+  // Whether a reply of this size can have to wait, and whether it must: see ClientRoom::reply_must_wait().
+  bool may_wait_for_memory(size_t bytes) const {
+    return bytes > waiting_budget(ByteShare::kSmallBytes) &&
+           (bytes > waiting_budget(1_MiB) || waiting_bytes_.is_budget_tight());
+  }
+  bool reply_must_wait(size_t bytes) { return room_.reply_must_wait(bytes, unread_bytes() + request_bytes_); }
   bool is_budget_exceeded() const { return waiting_bytes_.is_budget_exceeded(); }
   ClientRoom& room() { return room_; }
 
@@ -190,7 +197,7 @@ class ReplyQueue {
     std::shared_ptr<const LargeValues::Held> held;  // may be null
     std::unique_ptr<PiecewiseReply> reply;
   };
-  size_t unsent_bytes_max() const { return is_budget_exceeded() ? kUnsentBytesMin : kUnsentBytesMax; }
+  size_t unsent_bytes_max() const { return waiting_bytes_.is_budget_tight() ? kUnsentBytesMin : kUnsentBytesMax; }
   // Returns whether the first reply is complete.
   bool write_piece();
   void count_error(uint64_t number, std::string_view reply);
@@ -213,6 +220,7 @@ class ReplyQueue {
   bool is_writing_in_pieces_ = false;
   size_t queued_bytes_ = 0;  // replies and pushes that wait for earlier replies
   size_t held_bytes_ = 0;    // those among them that LargeValues counts
+  size_t request_bytes_ = 0;
   ByteShare waiting_bytes_;
   ClientRoom room_{context_};
 };
