@@ -14,6 +14,7 @@ from options import above_zero, end_as_on_ctrl_c
 
 from . import commands, work
 from .commands import CASES_OF_A_BLOCK
+from .container import CONTAINER
 from .grammar import table_of
 from .meter import MEASURES
 from .resp import Refused
@@ -99,7 +100,10 @@ def main() -> None:
     parser.add_argument("--rows", type=above_zero(int), default=ROWS, help=f"of each table ({ROWS})")
     parser.add_argument("--case", type=int, nargs="+", default=[], metavar="N", help="repeat these cases of commands")
     parser.add_argument("--work", type=int, nargs="+", default=[], metavar="N", help="repeat these cases of work")
+    parser.add_argument("--container", type=above_zero(int), default=0, metavar="MIB",
+                        help="tell each node this limit of memory, and fail if a peak is above it")
     options = parser.parse_args()
+    CONTAINER.mib = options.container
     results = Results(options.rows)
     repeats = options.case or options.work
     end_as_on_ctrl_c()
@@ -111,11 +115,13 @@ def main() -> None:
             search(options.seed, options.minutes, options.only, results)
     if not results.count():
         sys.exit("compare: no case has run: none fits, or the peer has not served it")
-    if repeats:
-        return
-    print(f"Seed {options.seed}, {results.count()} cases. A row has the ratio, and the figures of FluxKV and of its "
-          f"judge; a case of commands has {commands.REQUESTS} requests.")
-    results.print()
+    if not repeats:
+        print(f"Seed {options.seed}, {results.count()} cases. A row has the ratio, and the figures of FluxKV and of "
+              f"its judge; a case of commands has {commands.REQUESTS} requests.")
+        results.print()
+    if options.container:
+        print(f"\n{CONTAINER.describe()}")
+        sys.exit(CONTAINER.is_passed())
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Callable
 
+from .container import CONTAINER
 from .resp import Refused
 from .servers import Server
 
@@ -91,6 +92,7 @@ class Bystander(threading.Thread):
 
 def measure(server: Server, work: Callable[[], object]) -> Figures:
     """Raises Refused if the server refuses any of the work."""
+    CONTAINER.note_peaks(server.cluster)
     settle(server)
     for pid in server.pids:
         pathlib.Path(f"/proc/{pid}/clear_refs").write_text("5")  # the peak becomes the present size

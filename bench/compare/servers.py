@@ -10,6 +10,7 @@ from typing import Any
 import peer_systems
 from slow_disk import SlowDisk
 
+from .container import CONTAINER
 from .data import Data, key
 from .resp import Connection
 
@@ -74,7 +75,8 @@ def started(setup: Setup, is_peer: bool) -> Iterator[Server]:
         system.environment = disk.environment
     else:
         system = systems.Flux(setup.nodes, ["--groups", str(setup.groups)], setup.engine)
-        system.cluster.environment = disk.environment
+        system.cluster.environment = dict(disk.environment)
+        CONTAINER.enclose(system.cluster)
     with system:
         server = Server(system, disk)
         if server.cluster and setup.feature == "feed":
@@ -85,3 +87,4 @@ def started(setup: Setup, is_peer: bool) -> Iterator[Server]:
             server.store(Data("string", 100, "short", True), [key(n) for n in range(NEIGHBOUR_KEYS)], database=1)
         with server.client.socket, server.bystander.socket:
             yield server
+        CONTAINER.note_peaks(server.cluster)
