@@ -70,7 +70,7 @@ Status claim_memory(const Admission& admission, std::string_view request, MonoTi
                     std::unique_ptr<MemoryRoom::Claim>& claim) {
   if (request.size() <= api::kUnclaimedBytesMax || is_inner_step(request)) return {};
   claim = std::make_unique<MemoryRoom::Claim>(admission.room());
-  return claim->insist(api::memory_for_request(request.size()), 2 * request.size(), now);  // also in the link's buffer
+  return claim->insist(api::kCopiesOfValue * request.size(), 2 * request.size(), now);  // also in the link's buffer
 }
 
 // Returns a callback that answers with a status, and after OK with the text.

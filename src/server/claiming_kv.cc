@@ -12,7 +12,7 @@ void ClaimingKv::write(const api::WriteRequest& request, api::WriteDone done) {
   }
   if (bytes <= api::kUnclaimedBytesMax) return next_.write(request, std::move(done));
   auto claim = std::make_unique<MemoryRoom::Claim>(room_);
-  if (Status status = claim->insist(api::memory_for_request(bytes), bytes, loop_.now()); !status.ok())
+  if (Status status = claim->insist(api::kCopiesOfValue * bytes, bytes, loop_.now()); !status.ok())
     return loop_.post([done = std::move(done), status = std::move(status)]() mutable { done({.status = status}); });
   next_.write(request, [claim = std::move(claim), done = std::move(done)](api::WriteReply reply) mutable {
     claim.reset();

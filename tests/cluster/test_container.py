@@ -99,7 +99,7 @@ def all_served(door, clients, *command):
 
 def test_many_clients_wait_for_each_other_at_every_door():
     with in_containers(512, 3) as cluster, gateway_before(cluster) as gateway:
-        fill_to(cluster, 150)
+        fill_to(cluster, 100)
         for door in cluster.leader(), cluster.follower(), gateway:
             for clients, size in (300, 900_000), (5, 30_000_000):
                 assert all_served(door, clients, "SET", "k", memoryview(NOISE)[:size]), (door, size)

@@ -64,7 +64,7 @@ def test_large_elements_are_imported_moved_saved_and_exported():
             repository.restore(target, "--yes")
             assert_same(wanted, contents(target.nodes[0].resp))
             raw_client(target.nodes[0].resp).rpush("list", "newer")
-            repository.restore(target, "--yes")
+            repository.restore(target, "-k", "default", "--yes")
             assert raw_client(target.nodes[0].resp).rpop("list") == b"newer"
             target.ctl("export", str(target.dir / "out.rdb"))
             with Source(file=str(target.dir / "out.rdb")) as back:

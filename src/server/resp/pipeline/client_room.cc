@@ -19,6 +19,9 @@ Result<bool> ClientRoom::claim(const Size& size) {
   const MonoTime now = context_.loop.now();
   if (claim_ == nullptr) claim_ = std::make_unique<MemoryRoom::Claim>(room), claimed_at_ = now;
   uint64_t needed = api::memory_for_request(size.bytes, size.arguments);
+  // It will enter the log in pieces. It keeps others waiting as a smaller one would, but is not refused for that.
+  if (size.bytes > api::kRequestBytesMax)
+    needed = api::kCopiesOfValue * size.bytes + api::memory_for_request(0, size.arguments);
   if (size.bytes <= kNeverRefusedBytes) needed = std::min(needed, MemoryRoom::kSlackBytes);
   // The spare capacity of a buffer is measured, rounded up by up to a quarter, but takes no memory of the system.
   const uint64_t spent = std::clamp(size.buffer_bytes, size.bytes, 2 * size.bytes) / 4 * 5;

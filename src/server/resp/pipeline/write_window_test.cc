@@ -15,7 +15,7 @@ class Window : public ::testing::Test {
   Window() {
     for (size_t client = 0; client < 4; ++client) shares.emplace_back(window);
   }
-  ~Window() override {
+  void TearDown() override {
     for (WriteWindow::Share& share : shares) share.detach();
   }
   void write(size_t client, size_t bytes) {
