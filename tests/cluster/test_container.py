@@ -174,8 +174,9 @@ def test_a_node_above_its_ceiling_deletes_many_keys_at_once():
 def test_a_lone_client_does_not_wait_for_itself():
     with in_containers(512) as cluster:
         node = cluster.nodes[0]
-        fill_to(cluster, 150)
         assert outcome(node, ("SET", "k", NOISE[:90 * MIB]))
+        for number in range(150):
+            assert outcome(node, ("SET", number, NOISE[:1_000_000]))
         pipeline = redis.Redis(port=node.resp, socket_timeout=25).pipeline(False)  # a reply would wait for 30 seconds
         assert pipeline.get("k").set("k", NOISE[:900_000]).execute() == [NOISE[:90 * MIB], True]
 

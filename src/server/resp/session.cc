@@ -215,9 +215,8 @@ size_t Session::take_requests(std::string_view data, size_t bytes_max) {
     size_t size = 0;
     Parsed parsed = parser_.parse(data.substr(consumed), size);
     if (parsed == Parsed::kIncomplete && ClientRoom::is_large_request(parser_.announced().bytes)) [[unlikely]] {
-      if (!claim_memory(*this, size_of(parser_.announced(), is_queuing() ? transaction_->bytes() : 0),
-                        current_.refusal))
-        continue;
+      const size_t queued = is_queuing() && !transaction_->is_aborted ? transaction_->bytes() : 0;
+      if (!claim_memory(*this, size_of(parser_.announced(), queued), current_.refusal)) continue;
       if (!current_.refusal.ok()) parsed = parser_.abandon(size);
     }
     if (parsed == Parsed::kIncomplete) {

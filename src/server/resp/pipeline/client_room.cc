@@ -5,6 +5,8 @@ namespace {
 
 // A DEL of tens of thousands of keys must pass also on a node that is above its ceiling.
 constexpr size_t kNeverRefusedBytes = 1_MiB;
+// The log and a snapshot take this while a request enters the log in pieces.
+constexpr uint64_t kPiecesBytes = 32_MiB;
 constexpr Micros kRetryPauseMin = Millis(5);
 constexpr Micros kRetryPauseMax = Millis(40);
 constexpr Micros kReplyWaitMax = Millis(30'000);
@@ -21,7 +23,7 @@ Result<bool> ClientRoom::claim(const Size& size) {
   uint64_t needed = api::memory_for_request(size.bytes, size.arguments);
   // It will enter the log in pieces. It keeps others waiting as a smaller one would, but is not refused for that.
   if (size.bytes > api::kRequestBytesMax)
-    needed = api::kCopiesOfValue * size.bytes + api::memory_for_request(0, size.arguments);
+    needed = api::kCopiesOfValue * size.bytes + kPiecesBytes + api::memory_for_request(0, size.arguments);
   if (size.bytes <= kNeverRefusedBytes) needed = std::min(needed, MemoryRoom::kSlackBytes);
   // The spare capacity of a buffer is measured, rounded up by up to a quarter, but takes no memory of the system.
   const uint64_t spent = std::clamp(size.buffer_bytes, size.bytes, 2 * size.bytes) / 4 * 5;

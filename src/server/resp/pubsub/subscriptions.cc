@@ -142,8 +142,12 @@ bool Subscriptions::is_allowed() {
 
 bool Subscriptions::has_room(size_t bytes) {
   const size_t unread = connection_.unread_bytes() + held_.size() + bytes;
-  if (unread > (names_share_.is_budget_exceeded() ? ByteShare::kSmallBytes : connection_.unread_bytes_max()))
-    return false;
+  // The copies of a large message on its way here need memory, too.
+  constexpr size_t kCopiesOnTheWay = 4, kCopiedBytesMax = 8_MiB;
+  if (bytes > 1_MiB) names_share_.set(name_bytes_ + kCopiesOnTheWay * std::min(bytes, kCopiedBytesMax));
+  const bool is_full = names_share_.is_budget_exceeded();
+  if (bytes > 1_MiB) names_share_.set(name_bytes_);
+  if (unread > (is_full ? ByteShare::kSmallBytes : connection_.unread_bytes_max())) return false;
   if (unread <= kUnreadBytesForLong) {
     on_drained();
   } else if (unread_timer_ == env::TimerId()) {
