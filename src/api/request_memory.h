@@ -1,4 +1,4 @@
-// What a request will need of a node's memory until it is answered.
+// Estimates the memory that a request needs in a node until it is answered.
 #pragma once
 
 #include <algorithm>

@@ -23,7 +23,7 @@ namespace flux {
 
 class MemoryRoom {
  public:
-  // So much may pass the ceiling.
+  // The bytes by which small claims and long work may pass the ceiling.
   static constexpr uint64_t kSlackBytes = 8_MiB;
 
   // `measure` returns the bytes that the process has allocated. It may take a fraction of a millisecond.
@@ -54,16 +54,16 @@ class MemoryRoom {
  private:
   struct Entry {
     uint64_t bytes = 0;
-    uint64_t arrived = 0;  // they count among the passing bytes, but will not pass before the claim
+    uint64_t arrived = 0;  // the request's own bytes, which are not freed while its claim waits
     bool is_granted = false;
-    bool is_in_slack = false;  // it was granted beside the others
+    bool is_in_slack = false;  // the claim was granted from kSlackBytes
     bool waits_to_grow = false;
     MonoTime used_at;
     uint64_t least_measured = UINT64_MAX;  // while it has waited alone
     MonoTime fell_at = {};
   };
   // These REQUIRE that mutex_ is held.
-  bool fits(uint64_t bytes, uint64_t new_bytes);  // the latter are a part of the former
+  bool fits(uint64_t bytes, uint64_t new_bytes);  // `new_bytes` are a part of `bytes`
   bool has_lapsed(const Entry& entry) const;
   bool may_refuse(uint64_t bytes) const;
   // Sets granted_ and wanted_.
@@ -78,7 +78,7 @@ class MemoryRoom {
   std::list<Entry> claims_;  // by their age
   uint64_t measured_ = 0;
   uint64_t passing_ = 0;
-  uint64_t in_slack_ = 0;     // the sum of such claims, which granted_ leaves out
+  uint64_t in_slack_ = 0;     // the sum of the claims in the slack, which granted_ leaves out
   uint64_t ended_bytes_ = 0;  // that were taken, or whose claims have ended, since that measurement
   MonoTime now_;              // the latest time that a caller has told
 };

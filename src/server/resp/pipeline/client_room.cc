@@ -5,7 +5,7 @@ namespace {
 
 // A DEL of tens of thousands of keys must pass also on a node that is above its ceiling.
 constexpr size_t kNeverRefusedBytes = 1_MiB;
-// The log and a snapshot take this while a request enters the log in pieces.
+// The log and a snapshot take this memory while a request enters the log in pieces.
 constexpr uint64_t kPiecesBytes = 32_MiB;
 constexpr Micros kRetryPauseMin = Millis(5);
 constexpr Micros kRetryPauseMax = Millis(40);
@@ -21,7 +21,7 @@ Result<bool> ClientRoom::claim(const Size& size) {
   const MonoTime now = context_.loop.now();
   if (claim_ == nullptr) claim_ = std::make_unique<MemoryRoom::Claim>(room), claimed_at_ = now;
   uint64_t needed = api::memory_for_request(size.bytes, size.arguments);
-  // It will enter the log in pieces. It keeps others waiting as a smaller one would, but is not refused for that.
+  // A request above this size enters the log in pieces, so it has fewer copies.
   if (size.bytes > api::kRequestBytesMax)
     needed = api::kCopiesOfValue * size.bytes + kPiecesBytes + api::memory_for_request(0, size.arguments);
   if (size.bytes <= kNeverRefusedBytes) needed = std::min(needed, MemoryRoom::kSlackBytes);
@@ -47,7 +47,7 @@ bool ClientRoom::reply_must_wait(size_t bytes, size_t own_bytes) {
   if (is_new_wait) reply_waits_since_ = now;
   if (now - looked_at_readers_ >= kReadersLookPause) {
     looked_at_readers_ = now;
-    room->note_time(now);  // in a gateway, nobody else may
+    room->note_time(now);  // a gateway has no tick that ends lapsed claims
     context_.door.close_stalled_readers(context_.loop);
   }
   return now - *reply_waits_since_ < kReplyWaitMax;
