@@ -140,6 +140,23 @@ def test_clients_that_read_nothing_do_not_fill_the_container():
             assert resident_most(door) <= 512
 
 
+def test_a_large_message_reaches_many_subscribers():
+    with in_containers(512) as cluster, gateway_before(cluster) as gateway:
+        fill_to(cluster, 300)
+        message = bulk("message", "c", NOISE[:3_000_000])
+        for door in cluster.nodes[0], gateway:
+            with contextlib.ExitStack() as stack:
+                subscribers = []
+                for _ in range(200):
+                    client = stack.enter_context(socket.create_connection(("127.0.0.1", door.resp), 60))
+                    client.sendall(bulk("SUBSCRIBE", "c"))
+                    subscribers.append(stack.enter_context(client.makefile("rb")))
+                    assert subscribers[-1].read(30).endswith(b":1\r\n")
+                assert outcome(door, ("PUBLISH", "c", NOISE[:3_000_000]))
+                assert all(each.read(len(message)) == message for each in subscribers)
+            assert resident_most(door) <= 512
+
+
 def test_a_write_through_a_gateway_is_refused_if_it_never_fits_into_the_node():
     with in_containers(512) as cluster, gateway_before(cluster) as gateway:
         fill_to(cluster, 320)

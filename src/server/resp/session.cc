@@ -170,11 +170,11 @@ void Session::read_ahead() {
   if (backlog_.size() <= bytes_max) return replies_.stream().resume_reading();
   replies_.stream().pause_reading();
   if (stall_timer_ != env::TimerId()) return;
-  stall_timer_ = context_.loop.call_after(
-      kStallTimeout, [this, replied = replies_.first(), unsent = replies_.stream().unsent_bytes()] {
+  stall_timer_ =
+      context_.loop.call_after(kStallTimeout, [this, replied = replies_.first(), unsent = replies_.unsent_bytes()] {
         stall_timer_ = {};
         if (!is_held_back()) return;
-        if (replies_.first() != replied || replies_.stream().unsent_bytes() < unsent) return read_ahead();
+        if (replies_.first() != replied || replies_.unsent_bytes() < unsent) return read_ahead();
         log::warn("{} has sent {} bytes of requests and reads no replies -> closed", info_.address, backlog_.size());
         close_soon();
       });
@@ -461,7 +461,7 @@ void Session::finish(uint64_t number) {
     tracking_->send_due(replies_.first());
   count_waiting();
   replies_.flush();
-  if (closing_ && replies_.empty()) return replies_.stream().close_after_flush();
+  if (closing_ && replies_.empty()) return replies_.close_after_flush();
   if (reads_.has_postponed()) reads_.repeat_postponed();
   if (replies_.is_turn_due()) replies_.take_turns_soon(SessionPtr(this));
   if (!is_held_back()) return;
@@ -489,9 +489,10 @@ void Session::go_on() {
 
 void Session::on_drained(env::Stream&) {
   const SessionPtr self(this);
-  if (replies_.is_writing_in_pieces()) finish(replies_.first());
+  const bool has_all = replies_.refill_stream();
+  if (has_all && replies_.is_writing_in_pieces()) finish(replies_.first());
   count_waiting();
-  if (subscriptions_ != nullptr) subscriptions_->on_drained();
+  if (has_all && subscriptions_ != nullptr) subscriptions_->on_drained();
   reads_.repeat_postponed();
   mixed_.send_soon();
   if (is_held_back()) go_on();
@@ -508,7 +509,7 @@ bool Session::on_input_end(env::Stream&) {
 void Session::finish_and_close() {
   if (replies_.is_closed()) return;
   closing_ = true;
-  if (replies_.empty()) replies_.stream().close_after_flush();
+  if (replies_.empty()) replies_.close_after_flush();
   blocking_.hang_up();
 }
 

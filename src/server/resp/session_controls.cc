@@ -24,7 +24,7 @@ ClientInfo Session::describe() const {
   if (is_queuing()) info.queued = std::ssize(transaction_->queue());
   if (transaction_ != nullptr) info.watched = transaction_->watched().size();
   info.pending = replies_.size();
-  info.unsent_bytes = replies_.has_stream() ? replies_.stream().unsent_bytes() : 0;
+  info.unsent_bytes = replies_.has_stream() ? replies_.unsent_bytes() : 0;
   info.waits_for_node = info.unsent_bytes == 0 && (info.pending != 0 || is_held_back());
   if (subscriptions_ != nullptr) {
     for (const SubscriptionKind kind : kSubscriptionKinds) {
@@ -107,8 +107,8 @@ Subscriptions& Session::subscriptions() {
   return *subscriptions_;
 }
 
-void Session::push(uint64_t after, absl::FunctionRef<void(Reply&)> write) {
-  replies_.push(after, settings_.protocol, write);
+void Session::push(uint64_t after, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) {
+  replies_.push(after, settings_.protocol, write, std::move(last));
   count_waiting();
   replies_.stream().wrote();
 }

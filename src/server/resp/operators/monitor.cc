@@ -54,7 +54,7 @@ Monitor::~Monitor() {
   all_.lines_.remove(loop_, *this, SubscriptionKind::kChannel, {});
 }
 
-void Monitor::receive(const Message& message, const std::string*) {
+void Monitor::receive(Handout& handout, const std::string*) {
   if (connection_.is_closing()) return;
   static const acl::CommandId kRule = acl::find_command("monitor");
   const access::AccountPtr& account = connection_.account();
@@ -63,7 +63,7 @@ void Monitor::receive(const Message& message, const std::string*) {
   }
   const bool is_tight = waiting_bytes_ != nullptr && waiting_bytes_->is_exceeded();
   if (connection_.unread_bytes() > (is_tight ? ByteShare::kSmallBytes : kUnreadBytesForLong)) return disconnect();
-  connection_.push(after_, [&](Reply& reply) { reply.simple(message.payload); });
+  connection_.push(after_, [&](Reply& reply) { reply.simple(handout.message.payload); }, nullptr);
 }
 
 void Monitor::disconnect() { connection_.disconnect("it does not read the lines of MONITOR fast enough"); }

@@ -36,7 +36,7 @@ class Monitor final : private Subscriber {
   ~Monitor() override;
 
  private:
-  void receive(const Message& message, const std::string* pattern) override;
+  void receive(Handout& handout, const std::string* pattern) override;
   void disconnect() override;
 
   Monitors& all_;

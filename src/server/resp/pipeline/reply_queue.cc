@@ -1,5 +1,7 @@
 #include "server/resp/pipeline/reply_queue.h"
 
+#include <fmt/core.h>
+
 namespace flux::server::resp {
 
 // The groups of a pipeline answer in different turns, and a system call for each costs more than its commands.
@@ -15,7 +17,16 @@ void ReplyQueue::flush() {
     flush_timer_ = context_.loop.call_after(kDelayMax, [this] { flush_timer_ = {}, stream_->wrote(); });
 }
 
+bool ReplyQueue::refill_stream() {
+  if (shared_.empty()) return true;
+  shared_.take_piece(stream_->outbox());
+  room_.note_progress();
+  closes_after_shared_&& shared_.empty() ? stream_->close_after_flush() : stream_->wrote();
+  return shared_.empty();
+}
+
 void ReplyQueue::detach() {
+  shared_ = {};
   turns_.clear();
   room_.detach();
   if (flush_timer_ != env::TimerId()) context_.loop.cancel(std::exchange(flush_timer_, {}));
@@ -58,7 +69,7 @@ bool ReplyQueue::write_piece() {
   is_writing_in_pieces_ = false;
   room_.note_progress();
   if (!closed_) {
-    std::string& out = stream_->outbox();
+    std::string& out = output();
     const size_t before = out.size();
     is_writing_in_pieces_ = !reply.append_piece(out);
     context_.stats.usage.sent(out.size() - before);
@@ -75,26 +86,34 @@ void ReplyQueue::write_done() {
     if (slots_.front().is_in_pieces && !write_piece()) [[unlikely]]
       return;
     queued_bytes_ -= slots_.front().bytes.size();
-    if (!closed_ && !slots_.front().bytes.empty()) stream_->outbox().append(slots_.front().bytes);
+    if (!closed_ && !slots_.front().bytes.empty()) output().append(slots_.front().bytes);
     if (!pushes_.empty() && pushes_.begin()->first == first_) {
       const std::string pushed = std::move(pushes_.extract(pushes_.begin()).mapped());
       queued_bytes_ -= pushed.size();
-      if (!closed_) stream_->outbox().append(pushed);
+      if (!closed_) output().append(pushed);
     }
     slots_.pop_front();
     ++first_;
   }
 }
 
-void ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push) {
+void ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push,
+                      std::shared_ptr<const SharedPayload> last) {
   if (is_writing_in_pieces_) after = std::max(after, first_);
   const bool waits = after >= first_;
-  std::string& out = waits ? pushes_[after] : stream_->outbox();
+  std::string& out = waits ? pushes_[after] : output();
   const size_t before = out.size();
   Reply reply(out, protocol);
   write_push(reply);
+  if (last != nullptr) waits ? reply.bulk(last->bytes) : reply.encoded(fmt::format("${}\r\n", last->bytes.size()));
   if (waits) queued_bytes_ += out.size() - before;
   context_.stats.usage.sent(out.size() - before);
+  if (last == nullptr || waits) return;
+  context_.stats.usage.sent(last->bytes.size() + 2);
+  const bool is_first = shared_.empty();
+  shared_.add(std::move(last));
+  shared_.end() = "\r\n";
+  if (is_first) shared_.take_piece(stream_->outbox());
 }
 
 void ReplyQueue::audit_unsent(uint64_t number, absl::FunctionRef<void(Reply&)> write_reply) {

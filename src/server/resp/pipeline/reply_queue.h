@@ -16,6 +16,7 @@
 #include "server/resp/pipeline/client_room.h"
 #include "server/resp/pipeline/piecewise_reply.h"
 #include "server/resp/pipeline/request_order.h"
+#include "server/resp/pipeline/shared_output.h"
 #include "server/resp/session_context.h"
 
 namespace flux::server::resp {
@@ -70,12 +71,16 @@ class ReplyQueue {
   // --- The stream. After close() replies are dropped, and after drop_stream() there is no stream.
   bool has_stream() const { return stream_ != nullptr; }
   env::Stream& stream() const { return *stream_; }
-  void close() { closed_ = true, write_done(); }
+  void close() { closed_ = true, shared_ = {}, write_done(); }
   bool is_closed() const { return closed_; }
   void drop_stream() { stream_.reset(); }
-  void replace_stream(std::unique_ptr<env::Stream> stream) { stream_ = std::move(stream); }
+  void replace_stream(std::unique_ptr<env::Stream> stream) { stream_ = std::move(stream), shared_ = {}; }
   // Has the stream send its outbox. While the rest of a pipeline is about to be answered, that waits for a moment.
   void flush();
+  // Has the stream close when it has sent all output.
+  void close_after_flush() { shared_.empty() ? stream_->close_after_flush() : void(closes_after_shared_ = true); }
+  // Call it when the stream has sent its outbox. Returns whether it has all output now.
+  bool refill_stream();
   // Ends all waiting. Call it before drop_stream(), and before the queue or its context is destroyed.
   void detach();
 
@@ -135,7 +140,7 @@ class ReplyQueue {
     if (closed_) return audit_unsent(number, write_reply);
     ReplySlot& place = at(number);
     place.bytes.clear();
-    std::string& out = number == first_ ? stream_->outbox() : place.bytes;
+    std::string& out = number == first_ ? output() : place.bytes;
     const size_t before = out.size();
     Reply reply(out, place.protocol);
     write_reply(reply);
@@ -160,7 +165,8 @@ class ReplyQueue {
   // If so, call write_done() whenever the stream has sent its outbox.
   bool is_writing_in_pieces() const { return is_writing_in_pieces_; }
   // See SubscriberConnection::push(). REQUIRES: !is_closed().
-  void push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push);
+  void push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push,
+            std::shared_ptr<const SharedPayload> last = nullptr);
   // Reports a request that was slow.
   void note_end(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) {
     if (context_.requests == nullptr) return;
@@ -172,16 +178,18 @@ class ReplyQueue {
   }
 
   // --- Bytes that the client has yet to read
-  size_t unread_bytes() const { return closed_ ? 0 : stream_->unsent_bytes() + queued_bytes_; }
-  // Whether there are so many that its next requests must wait. These two REQUIRE has_stream().
-  bool is_full() const { return stream_->unsent_bytes() + queued_bytes_ > unsent_bytes_max(); }
+  size_t unread_bytes() const { return closed_ ? 0 : unsent_bytes() + queued_bytes_; }
+  // Those that wait for no earlier reply. These three REQUIRE has_stream().
+  size_t unsent_bytes() const { return stream_->unsent_bytes() + shared_.bytes(); }
+  // Whether there are so many that its next requests must wait.
+  bool is_full() const { return unsent_bytes() + queued_bytes_ > unsent_bytes_max(); }
   bool has_room_for(uint64_t number) const {
-    return number == first_ ? stream_->unsent_bytes() <= unsent_bytes_max() : !is_full();
+    return number == first_ ? unsent_bytes() <= unsent_bytes_max() : !is_full();
   }
   // Counts them in SessionContext::waiting_bytes, with so many bytes of requests.
   void count_waiting(size_t request_bytes) {
     request_bytes_ = request_bytes;
-    waiting_bytes_.set(closed_ ? 0 : unread_bytes() - held_bytes_ + request_bytes);
+    waiting_bytes_.set(closed_ ? 0 : unread_bytes() - held_bytes_ - shared_.shared_bytes() + request_bytes);
   }
   // Whether a reply of this size can have to wait, and whether it must: see ClientRoom::reply_must_wait().
   bool may_wait_for_memory(size_t bytes) const {
@@ -198,6 +206,7 @@ class ReplyQueue {
     std::unique_ptr<PiecewiseReply> reply;
   };
   size_t unsent_bytes_max() const { return waiting_bytes_.is_budget_tight() ? kUnsentBytesMin : kUnsentBytesMax; }
+  std::string& output() { return shared_.empty() ? stream_->outbox() : shared_.end(); }
   // Returns whether the first reply is complete.
   bool write_piece();
   void count_error(uint64_t number, std::string_view reply);
@@ -207,6 +216,8 @@ class ReplyQueue {
   SessionContext& context_;
   const ClientInfo& client_;
   std::unique_ptr<env::Stream> stream_;
+  SharedOutput shared_;  // follows the outbox of the stream
+  bool closes_after_shared_ = false;
   bool closed_ = false;
   std::deque<ReplySlot> slots_;
   uint64_t first_ = 0;                                  // the number of slots_.front()

@@ -174,16 +174,17 @@ PubSubStats PubSub::stats() const {
 
 size_t PubSub::deliver(const Part& part, const Message& message) {
   size_t count = 0;
+  Handout handout{message};
   const auto& by_name =
       part.subscribers[place_of(message.is_sharded ? SubscriptionKind::kShardChannel : SubscriptionKind::kChannel)];
   if (const auto found = by_name.find(message.channel); found != by_name.end()) {
-    for (Subscriber* const each : found->second) each->receive(message, nullptr);
+    for (Subscriber* const each : found->second) each->receive(handout, nullptr);
     count += found->second.size();
   }
   if (message.is_sharded) return count;
   for (const auto& [pattern, subscribers] : part.subscribers[place_of(SubscriptionKind::kPattern)]) {
     if (!glob_match(pattern, message.channel)) continue;
-    for (Subscriber* const each : subscribers) each->receive(message, &pattern);
+    for (Subscriber* const each : subscribers) each->receive(handout, &pattern);
     count += subscribers.size();
   }
   return count;

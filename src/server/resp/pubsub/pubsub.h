@@ -28,6 +28,7 @@
 #include "base/fields.h"
 #include "commands/words.h"
 #include "env/loop.h"
+#include "server/resp/pipeline/shared_output.h"
 #include "server/resp/pubsub/audiences.h"
 
 namespace flux::server::resp {
@@ -51,12 +52,18 @@ struct Message {
 };
 using MessagePtr = std::shared_ptr<const Message>;
 
+// A message while the subscribers of one loop get it.
+struct Handout {
+  const Message& message;
+  std::shared_ptr<const SharedPayload> payload = nullptr;  // if it is large: made by the first subscriber, for all
+};
+
 // A client with subscriptions. Belongs to one loop.
 class Subscriber {
  public:
   virtual ~Subscriber() = default;
   // `pattern`: the subscription that matches, if it is a pattern. Must not change any subscription.
-  virtual void receive(const Message& message, const std::string* pattern) = 0;
+  virtual void receive(Handout& handout, const std::string* pattern) = 0;
   // Closes its connection soon, because messages are lost.
   virtual void disconnect() = 0;
 };

@@ -15,9 +15,12 @@
 namespace flux::server::resp {
 namespace {
 
+using ::testing::AllOf;
 using ::testing::ElementsAre;
 using ::testing::EndsWith;
+using ::testing::Gt;
 using ::testing::HasSubstr;
+using ::testing::Lt;
 
 // A feed whose batches the test delivers.
 class FakeFeeds final : public api::FeedService {
@@ -59,9 +62,11 @@ class PubSubTest : public ::testing::Test {
     loop.settle();
     return client->take();
   }
-  void publish(const Wire& client, size_t size) {
-    ask(client, fmt::format("*3\r\n$7\r\nPUBLISH\r\n$1\r\na\r\n${}\r\n{}\r\n", size, std::string(size, 'x')));
+  void publish(const Wire& client, std::string_view channel, std::string_view payload) {
+    ask(client, fmt::format("*3\r\n$7\r\nPUBLISH\r\n${}\r\n{}\r\n${}\r\n{}\r\n", channel.size(), channel,
+                            payload.size(), payload));
   }
+  void publish(const Wire& client, size_t size) { publish(client, "a", std::string(size, 'x')); }
   static api::Change change(const std::string& encoded, api::ChangeCause cause, uint64_t previous = 1) {
     return {.cause = cause, .version = Version(9), .previous = Version(previous), .key = encoded, .value = "v"};
   }
@@ -166,12 +171,44 @@ TEST_F(PubSubTest, slow_subscribers_share_the_memory) {
   std::vector<Wire> slow;
   for (int i = 0; i < 100; ++i) {
     slow.push_back(network.dial());
-    ask(slow.back(), "SUBSCRIBE a\r\n");
+    ask(slow.back(), fmt::format("SUBSCRIBE a {}\r\n", i));
     slow.back()->stall(true);
   }
-  publish(network.dial(), 1_MiB);
-  const auto closed = std::count_if(slow.begin(), slow.end(), [](const Wire& each) { return each->closed(); });
-  EXPECT_EQ(closed, 36) << "the others fill the budget";
+  const auto closed = [&] { return std::ranges::count_if(slow, [](const Wire& each) { return each->closed(); }); };
+  const Wire publisher = network.dial();
+  publish(publisher, 7_MiB);
+  EXPECT_EQ(closed(), 0) << "one message takes its memory once";
+  EXPECT_THAT(budget.used(), AllOf(Gt(7_MiB), Lt(14_MiB)));
+  for (int i = 0; i < 100; ++i) publish(publisher, std::to_string(i), std::string(1_MiB, 'x'));
+  EXPECT_EQ(closed(), 46) << "the others fill the budget";
+  for (const Wire& each : slow) each->stall(false);
+  loop.settle();
+  EXPECT_EQ(budget.used(), 0U);
+}
+
+TEST_F(PubSubTest, messages_of_any_size_and_replies_keep_their_order_until_the_end) {
+  const Wire publisher = network.dial();
+  for (uint64_t seed = 0; seed < 40; ++seed) {
+    Rng rng(seed);
+    const Wire client = network.dial();
+    ask(client, "SUBSCRIBE a\r\n");
+    std::string expected;
+    for (int step = 0; step < 20; ++step) {
+      client->stall(rng.chance(0.7));
+      if (rng.chance(0.3)) {
+        client->give("PING\r\n"), loop.settle();
+        expected += "*2\r\n$4\r\npong\r\n$0\r\n\r\n";
+        continue;
+      }
+      std::string payload(rng.chance(0.3) ? rng.below(100) : rng.between(2, 5) * 64_KiB + rng.below(9) - 4, ' ');
+      for (size_t at = 0; at < payload.size(); at += 100) payload[at] = static_cast<char>(rng.next());
+      publish(publisher, "a", payload);
+      expected += fmt::format("*3\r\n$7\r\nmessage\r\n$1\r\na\r\n${}\r\n{}\r\n", payload.size(), payload);
+    }
+    client->give("QUIT\r\n"), loop.settle();
+    client->stall(false), loop.settle();
+    EXPECT_TRUE(client->take() == expected + "+OK\r\n" && client->closed()) << "seed " << seed;
+  }
 }
 
 TEST_F(PubSubTest, names_have_limits) {
@@ -285,7 +322,7 @@ TEST_F(PubSubTest, a_feed_that_cannot_be_read_fails_the_subscription) {
 
 TEST(PubSub, subscribers_on_all_loops_get_each_message_once) {
   struct Listener final : Subscriber {
-    void receive(const Message& message, const std::string*) override { got.push_back(message.payload); }
+    void receive(Handout& handout, const std::string*) override { got.push_back(handout.message.payload); }
     void disconnect() override { is_disconnected = true; }
     std::vector<std::string> got;
     bool is_disconnected = false;

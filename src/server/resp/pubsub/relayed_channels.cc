@@ -73,7 +73,8 @@ Status RelayedChannels::deliver(std::string_view messages) const {
     const auto& by_name = subscribers_[static_cast<size_t>(has_pattern ? SubscriptionKind::kPattern : of_name)];
     const auto found = by_name.find(words[1]);
     if (found == by_name.end()) continue;
-    for (Subscriber* const each : found->second) each->receive(message, has_pattern ? &found->first : nullptr);
+    Handout handout{message};
+    for (Subscriber* const each : found->second) each->receive(handout, has_pattern ? &found->first : nullptr);
   }
   return {};
 }

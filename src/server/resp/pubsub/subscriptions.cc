@@ -24,6 +24,7 @@ Subscriptions::Subscriptions(SubscriberConnection& connection, env::Loop& loop, 
       pubsub_(pubsub),
       loop_number_(loop_number),
       gate_(gate),
+      waiting_bytes_(waiting_bytes),
       names_share_(waiting_bytes) {}
 
 // --- Subscriptions ---------------------------------------------------------------------------------------------------
@@ -91,19 +92,23 @@ void Subscriptions::clear() {
 
 // --- Messages --------------------------------------------------------------------------------------------------------
 
-void Subscriptions::receive(const Message& message, const std::string* pattern) {
+void Subscriptions::receive(Handout& handout, const std::string* pattern) {
+  const Message& message = handout.message;
   if (connection_.is_closing()) return;
   if (!is_allowed()) return connection_.disconnect("its user has lost the right to a channel");
-  // Before it is written: a large message for many slow clients would take much memory at once.
-  if (!has_room(message.payload.size())) return connection_.disconnect("it does not read its messages fast enough");
+  if (!has_room(handout)) return connection_.disconnect("it does not read its messages fast enough");
+  const bool is_held = gate_ != nullptr && gate_->holds_messages();
+  const bool is_shared = !is_held && message.payload.size() >= SharedPayload::kBytesMin;
+  if (is_shared && handout.payload == nullptr)
+    handout.payload = std::make_shared<const SharedPayload>(message.payload, waiting_bytes_);
   const auto write = [&](Reply& reply) {
     reply.push(pattern != nullptr ? 4 : 3);
     reply.bulk(pattern != nullptr ? "pmessage" : message.is_sharded ? "smessage" : "message");
     if (pattern != nullptr) reply.bulk(*pattern);
     reply.bulk(message.channel);
-    reply.bulk(message.payload);
+    if (!is_shared) reply.bulk(message.payload);
   };
-  if (gate_ == nullptr || !gate_->holds_messages()) return release_all(), connection_.push(confirmation_, write);
+  if (!is_held) return release_all(), connection_.push(confirmation_, write, is_shared ? handout.payload : nullptr);
   Reply later(held_, gate_->protocol());
   write(later);
   if (awaited_bytes_ == 0) release();
@@ -112,7 +117,7 @@ void Subscriptions::receive(const Message& message, const std::string* pattern) 
 void Subscriptions::release() {
   const std::string_view due = std::string_view(held_).substr(0, awaited_bytes_);
   if (!due.empty() && !connection_.is_closing())
-    connection_.push(confirmation_, [&](Reply& reply) { reply.encoded(due); });
+    connection_.push(confirmation_, [&](Reply& reply) { reply.encoded(due); }, nullptr);
   held_ = held_.substr(awaited_bytes_);
   awaited_bytes_ = held_.size();
   if (!held_.empty()) gate_->await_invalidations();
@@ -140,14 +145,13 @@ bool Subscriptions::is_allowed() {
   return true;
 }
 
-bool Subscriptions::has_room(size_t bytes) {
-  const size_t unread = connection_.unread_bytes() + held_.size() + bytes;
-  // The copies of a large message on its way here need memory, too.
-  constexpr size_t kCopiesOnTheWay = 4, kCopiedBytesMax = 8_MiB;
-  if (bytes > 1_MiB) names_share_.set(name_bytes_ + kCopiesOnTheWay * std::min(bytes, kCopiedBytesMax));
-  const bool is_full = names_share_.is_budget_exceeded();
-  if (bytes > 1_MiB) names_share_.set(name_bytes_);
-  if (unread > (is_full ? ByteShare::kSmallBytes : connection_.unread_bytes_max())) return false;
+bool Subscriptions::has_room(const Handout& handout) {
+  const size_t earlier = connection_.unread_bytes() + held_.size();
+  const size_t unread = earlier + handout.message.payload.size();
+  if (unread > connection_.unread_bytes_max()) return false;
+  // A payload that another subscriber holds already takes no further memory.
+  const size_t needed = handout.payload != nullptr ? earlier : unread;
+  if (needed > ByteShare::kSmallBytes && names_share_.is_budget_exceeded()) return false;
   if (unread <= kUnreadBytesForLong) {
     on_drained();
   } else if (unread_timer_ == env::TimerId()) {

@@ -30,8 +30,10 @@ class SubscriberConnection {
   virtual const access::AccountPtr& account() = 0;
   // Whether the client gets no more messages.
   virtual bool is_closing() const = 0;
-  // Sends what answers no request, but not before the reply with the number `after`. REQUIRES: !is_closing().
-  virtual void push(uint64_t after, absl::FunctionRef<void(Reply&)> write) = 0;
+  // Sends what answers no request, but not before the reply with the number `after`. Unless `last` is null, it
+  // follows as a bulk string. REQUIRES: !is_closing().
+  virtual void push(uint64_t after, absl::FunctionRef<void(Reply&)> write,
+                    std::shared_ptr<const SharedPayload> last) = 0;
   // What the client has yet to read.
   virtual size_t unread_bytes() const = 0;
   virtual size_t unread_bytes_max() const;  // kUnreadBytesMax
@@ -99,20 +101,21 @@ class Subscriptions final : public Subscriber {
   void on_drained() { loop_.cancel(std::exchange(unread_timer_, {})); }
 
   // Subscriber
-  void receive(const Message& message, const std::string* pattern) override;
+  void receive(Handout& handout, const std::string* pattern) override;
   void disconnect() override;
 
  private:
   // Whether the user may still have all subscriptions.
   bool is_allowed();
-  // Whether the client reads fast enough to get so many bytes more.
-  bool has_room(size_t bytes);
+  // Whether the client reads fast enough to get this message, too.
+  bool has_room(const Handout& handout);
 
   SubscriberConnection& connection_;
   env::Loop& loop_;
   PubSub& pubsub_;
   const size_t loop_number_;
   MessageGate* const gate_;
+  ByteBudget* const waiting_bytes_;
   std::array<std::set<std::string, std::less<>>, kSubscriptionKinds.size()> names_;
   size_t name_bytes_ = 0;
   ByteShare names_share_;

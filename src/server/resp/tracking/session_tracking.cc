@@ -14,7 +14,7 @@ bool may_read_key(Session& session, std::string_view key) {
 
 // Pushes as soon as no reply is half written.
 void push_between_replies(Session& session, absl::FunctionRef<void(Reply&)> write) {
-  session.push(session.replies().is_inside_reply() ? session.replies().next() - 1 : 0, write);
+  session.push(session.replies().is_inside_reply() ? session.replies().next() - 1 : 0, write, nullptr);
 }
 
 void receive_invalidation(Session& session, Invalidation message, bool is_redirected) {
