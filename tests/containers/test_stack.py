@@ -128,6 +128,18 @@ def test_a_full_container_refuses_writes_and_lives():
         assert guest.run("docker inspect --format '{{.State.Status}} {{.State.OOMKilled}}' fluxkv") == "running false"
 
 
+def test_large_values_of_many_clients_stay_within_a_container():
+    with machine() as guest:
+        load_the_image(guest)
+        guest.run(PAGE.command("docker run").replace(" -d ", " -d -m 512m -e FLUXKV_REQUEST_TIMEOUT=300s "))
+        guest.wait(PAGE.command("docker exec"))
+        guest.run("redis-benchmark -q -t set -c 4 -d 50000 -n 3000 -r 100000000", 1800)
+        for clients, size in (300, 900_000), (8, 30_000_000):
+            guest.run(f"redis-benchmark -q -t set,get -c {clients} -n {clients} -d {size}", 1800)
+        assert guest.run("head -c 100M /dev/urandom | redis-cli -x set large", 1800).split()[0] in ("OK", "OOM")
+        assert guest.run("docker inspect --format '{{.State.Status}} {{.State.OOMKilled}}' fluxkv") == "running false"
+
+
 def test_podman_runs_the_nodes():
     with machine() as guest:
         allow_more_time(guest)
