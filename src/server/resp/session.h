@@ -143,7 +143,7 @@ class Session final : public env::StreamHandler, public Call, public SubscriberC
   }
   const access::AccountPtr& account() override { return principal_.account(); }
   bool is_closing() const override { return closing_ || replies_.is_closed(); }
-  void push(uint64_t after, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) override;
+  bool push(uint64_t after, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) override;
   size_t unread_bytes() const override { return replies_.unread_bytes(); }
   void disconnect(std::string_view why) override;
 

@@ -107,10 +107,11 @@ Subscriptions& Session::subscriptions() {
   return *subscriptions_;
 }
 
-void Session::push(uint64_t after, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) {
-  replies_.push(after, settings_.protocol, write, std::move(last));
+bool Session::push(uint64_t after, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) {
+  const bool is_shared = replies_.push(after, settings_.protocol, write, std::move(last));
   count_waiting();
   replies_.stream().wrote();
+  return is_shared;
 }
 
 void Session::disconnect(std::string_view why) {

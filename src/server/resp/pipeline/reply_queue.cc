@@ -97,7 +97,7 @@ void ReplyQueue::write_done() {
   }
 }
 
-void ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push,
+bool ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push,
                       std::shared_ptr<const SharedPayload> last) {
   if (is_writing_in_pieces_) after = std::max(after, first_);
   const bool waits = after >= first_;
@@ -108,12 +108,13 @@ void ReplyQueue::push(uint64_t after, int protocol, absl::FunctionRef<void(Reply
   if (last != nullptr) waits ? reply.bulk(last->bytes) : reply.encoded(fmt::format("${}\r\n", last->bytes.size()));
   if (waits) queued_bytes_ += out.size() - before;
   context_.stats.usage.sent(out.size() - before);
-  if (last == nullptr || waits) return;
+  if (last == nullptr || waits) return last == nullptr;
   context_.stats.usage.sent(last->bytes.size() + 2);
   const bool is_first = shared_.empty();
   shared_.add(std::move(last));
   shared_.end() = "\r\n";
   if (is_first) shared_.take_piece(stream_->outbox());
+  return true;
 }
 
 void ReplyQueue::audit_unsent(uint64_t number, absl::FunctionRef<void(Reply&)> write_reply) {

@@ -165,7 +165,7 @@ class ReplyQueue {
   // If so, call write_done() whenever the stream has sent its outbox.
   bool is_writing_in_pieces() const { return is_writing_in_pieces_; }
   // See SubscriberConnection::push(). REQUIRES: !is_closed().
-  void push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push,
+  bool push(uint64_t after, int protocol, absl::FunctionRef<void(Reply&)> write_push,
             std::shared_ptr<const SharedPayload> last = nullptr);
   // Reports a request that was slow.
   void note_end(const ReplySlot& slot, ErrorCode outcome, const api::Stages& stages) {

@@ -56,6 +56,7 @@ using MessagePtr = std::shared_ptr<const Message>;
 struct Handout {
   const Message& message;
   std::shared_ptr<const SharedPayload> payload = nullptr;  // if it is large: made by the first subscriber, for all
+  bool is_copied = false;  // a subscriber could not share it, and so the next ones may not either
 };
 
 // A client with subscriptions. Belongs to one loop.

@@ -52,7 +52,7 @@ class RelayedSubscriber final : public SubscriberConnection, public std::enable_
 
   const access::AccountPtr& account() override { return user_.account(); }
   bool is_closing() const override { return !ended_.ok(); }
-  void push(uint64_t, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) override {
+  bool push(uint64_t, absl::FunctionRef<void(Reply&)> write, std::shared_ptr<const SharedPayload> last) override {
     if (unread_.empty()) answer_soon();
     if (unread_.empty() || unread_.back().size() >= kAnswerBytesTarget) unread_.emplace_back();
     const size_t before = unread_.back().size();
@@ -61,6 +61,7 @@ class RelayedSubscriber final : public SubscriberConnection, public std::enable_
     if (last != nullptr) reply.bulk(last->bytes);
     unread_bytes_ += unread_.back().size() - before;
     unread_share_.set(unread_bytes_);
+    return last == nullptr;
   }
   size_t unread_bytes() const override { return unread_bytes_; }
   size_t unread_bytes_max() const override { return kRelayedUnreadBytesMax; }

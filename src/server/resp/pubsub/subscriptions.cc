@@ -108,7 +108,12 @@ void Subscriptions::receive(Handout& handout, const std::string* pattern) {
     reply.bulk(message.channel);
     if (!is_shared) reply.bulk(message.payload);
   };
-  if (!is_held) return release_all(), connection_.push(confirmation_, write, is_shared ? handout.payload : nullptr);
+  if (!is_held) {
+    release_all();
+    if (!connection_.push(confirmation_, write, is_shared ? handout.payload : nullptr)) handout.is_copied = true;
+    return;
+  }
+  handout.is_copied = true;
   Reply later(held_, gate_->protocol());
   write(later);
   if (awaited_bytes_ == 0) release();
@@ -150,7 +155,7 @@ bool Subscriptions::has_room(const Handout& handout) {
   const size_t unread = earlier + handout.message.payload.size();
   if (unread > connection_.unread_bytes_max()) return false;
   // A payload that another subscriber holds already takes no further memory.
-  const size_t needed = handout.payload != nullptr ? earlier : unread;
+  const size_t needed = handout.payload != nullptr && !handout.is_copied ? earlier : unread;
   if (needed > ByteShare::kSmallBytes && names_share_.is_budget_exceeded()) return false;
   if (unread <= kUnreadBytesForLong) {
     on_drained();

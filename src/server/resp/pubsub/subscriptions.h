@@ -31,8 +31,8 @@ class SubscriberConnection {
   // Whether the client gets no more messages.
   virtual bool is_closing() const = 0;
   // Sends what answers no request, but not before the reply with the number `after`. Unless `last` is null, it
-  // follows as a bulk string. REQUIRES: !is_closing().
-  virtual void push(uint64_t after, absl::FunctionRef<void(Reply&)> write,
+  // follows as a bulk string. Returns false if it had to be copied. REQUIRES: !is_closing().
+  virtual bool push(uint64_t after, absl::FunctionRef<void(Reply&)> write,
                     std::shared_ptr<const SharedPayload> last) = 0;
   // What the client has yet to read.
   virtual size_t unread_bytes() const = 0;
