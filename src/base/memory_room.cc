@@ -8,6 +8,8 @@ namespace flux {
 namespace {
 
 constexpr Micros kClaimLapses = Millis(10'000);
+// A request that has arrived keeps its memory until it is answered, which takes long on a slow disk or link.
+constexpr Micros kRunningClaimLapses = Millis(120'000);
 // Evictions and the ends of earlier requests free memory within this time, if they do at all.
 constexpr Micros kPatience = Millis(1'000);
 constexpr Micros kPatienceWithPassing = Millis(30'000);
@@ -52,7 +54,9 @@ bool MemoryRoom::fits(uint64_t bytes, uint64_t new_bytes) {
   return measured_ + bytes <= ceiling_;
 }
 
-bool MemoryRoom::has_lapsed(const Entry& entry) const { return now_ - entry.used_at > kClaimLapses; }
+bool MemoryRoom::has_lapsed(const Entry& entry) const {
+  return now_ - entry.used_at > (entry.is_running && entry.bytes > kSlackBytes ? kRunningClaimLapses : kClaimLapses);
+}
 
 bool MemoryRoom::may_refuse(uint64_t bytes) const { return is_enforced_ && bytes > kSlackBytes; }
 
@@ -89,7 +93,7 @@ MemoryRoom::Claim::Answer MemoryRoom::Claim::ask(uint64_t needed, uint64_t expec
   room.now_ = std::max(room.now_, now);
   if (room.has_lapsed(own)) own.is_granted = false;  // others may have got its memory
   own.used_at = now;
-  own.waits_to_grow = false;
+  own.waits_to_grow = own.is_running = false;
   if (own.is_granted && needed <= own.bytes) return Answer::kGranted;
   expected = std::max(needed, expected);
   own.is_in_slack = false;
@@ -110,7 +114,10 @@ MemoryRoom::Claim::Answer MemoryRoom::Claim::ask_for_rest(uint64_t rest, uint64_
     if (entry_->is_granted && room_->may_refuse(rest) && !room_->fits(rest - kSlackBytes, rest))
       entry_->is_granted = false;
   }
-  return ask(rest, rest, now);
+  const Answer answer = ask(rest, rest, now);
+  const std::lock_guard lock(room_->mutex_);
+  entry_->is_running = answer == Answer::kGranted;
+  return answer;
 }
 
 Status MemoryRoom::Claim::insist(uint64_t needed, uint64_t arrived, MonoTime now) {
@@ -121,6 +128,7 @@ Status MemoryRoom::Claim::insist(uint64_t needed, uint64_t arrived, MonoTime now
     if (measured + needed > room.ceiling_ + room.granted_ + std::max(room.passing_, arrived)) return refusal(needed);
   }
   entry_->used_at = now;
+  entry_->is_running = true;
   grant(needed);
   return {};
 }

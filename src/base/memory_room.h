@@ -58,6 +58,7 @@ class MemoryRoom {
     bool is_granted = false;
     bool is_in_slack = false;  // the claim was granted from kSlackBytes
     bool waits_to_grow = false;
+    bool is_running = false;  // the request has arrived, and has got its memory
     MonoTime used_at;
     uint64_t least_measured = UINT64_MAX;  // while it has waited alone
     MonoTime fell_at = {};
@@ -96,7 +97,7 @@ class MemoryRoom::Claim {
   // request has made progress: a claim that is not used for ten seconds holds up nobody.
   Answer ask(uint64_t needed, uint64_t expected, MonoTime now);
   // The same when the request has arrived, and will need `rest` bytes more. Small writes claim nothing, so they may
-  // have taken the memory meanwhile.
+  // have taken the memory meanwhile. Once a large claim is granted here or by insist(), it holds for two minutes.
   Answer ask_for_rest(uint64_t rest, uint64_t arrived, MonoTime now);
   // For a request that cannot wait, because it has arrived already. It goes before the claims that wait. Fails only if
   // it would not fit after all others have ended.

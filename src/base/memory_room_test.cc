@@ -36,6 +36,21 @@ TEST_F(Room, claims_wait_for_earlier_ones_in_their_order) {
   EXPECT_EQ(room->granted(), 310_MiB);
 }
 
+TEST_F(Room, a_request_that_runs_long_keeps_the_next_one_waiting) {
+  std::optional<MemoryRoom::Claim> slow(room);
+  MemoryRoom::Claim next(room);
+  ASSERT_EQ(ask(*slow, 300_MiB), kGranted);
+  ASSERT_EQ(slow->ask_for_rest(200_MiB, 100_MiB, now), kGranted);
+  used += 300_MiB;
+  for (int i = 0; i < 60; ++i, pass(Millis(1'000))) {
+    measure();
+    ASSERT_EQ(ask(next, 200_MiB), kWait) << i;
+  }
+  slow.reset();
+  used -= 200_MiB;
+  EXPECT_EQ(ask(next, 200_MiB), kGranted);
+}
+
 TEST_F(Room, what_an_ended_claim_has_stored_counts_before_the_next_measurement) {
   std::optional<MemoryRoom::Claim> first(room);
   EXPECT_EQ(ask(*first, 300_MiB), kGranted);
