@@ -1,7 +1,6 @@
 #include "kv/bits.h"
 
 #include <algorithm>
-#include <bit>
 #include <functional>
 
 #include "api/limits.h"
@@ -64,6 +63,31 @@ struct Window {
   uint64_t first, end;
 };
 
+[[gnu::always_inline]] inline int64_t count_ones_of(std::string_view words) {
+  int64_t count = 0;
+#pragma GCC unroll 4
+  for (size_t at = 0; at < words.size(); at += 8) count += __builtin_popcountll(get_fixed_at<uint64_t>(&words[at]));
+  return count;
+}
+
+// Both REQUIRE whole words. The first processors of x86-64 lack the instruction, so a build cannot assume it.
+#ifdef __x86_64__
+[[gnu::target("popcnt")]] int64_t count_ones_by_instruction(std::string_view words) { return count_ones_of(words); }
+int64_t count_ones(std::string_view words) {
+  return __builtin_cpu_supports("popcnt") ? count_ones_by_instruction(words) : count_ones_of(words);
+}
+#else
+int64_t count_ones(std::string_view words) { return count_ones_of(words); }
+#endif
+
+// Replaces the first bytes of `into` by `function` of them and those of `other`.
+void combine_words(std::span<char> into, std::string_view other, auto function) {
+  size_t at = 0;
+  for (; at + 8 <= other.size(); at += 8)
+    put_fixed_at<uint64_t>(&into[at], function(get_fixed_at<uint64_t>(&into[at]), get_fixed_at<uint64_t>(&other[at])));
+  for (; at < other.size(); ++at) into[at] = static_cast<char>(function(into[at], other[at]));
+}
+
 }  // namespace
 
 int64_t count_bits(const types::String& string, const api::BitRange& range) {
@@ -72,8 +96,9 @@ int64_t count_bits(const types::String& string, const api::BitRange& range) {
   visit_span(string, span_of(string.size(), range), [&](uint64_t, std::string_view bytes, BitSpan span) {
     while (span.at < span.end) {
       if (span.is_at_word()) {
-        count += std::popcount(get_fixed_at<uint64_t>(&bytes[span.at / 8]));
-        span.at += 64;
+        const std::string_view words = bytes.substr(span.at / 8, (span.end - span.at) / 64 * 8);
+        count += count_ones(words);
+        span.at += 8 * words.size();
       } else {
         count += bit_at(bytes, span.at++) ? 1 : 0;
       }
@@ -155,21 +180,19 @@ void combine_bits(types::Context& context, api::CombineBits::Operation operation
   for (size_t at = 0; at < end; at += kPieceBytes) {
     const std::span<char> into = std::span(sum).subspan(at, std::min(kPieceBytes, end - at));
     const std::string_view piece = value.substr(std::min(at, value.size()), into.size());
-    const auto with = [&](auto function) {
-      return std::transform(piece.begin(), piece.end(), into.begin(), into.begin(), function);
-    };
     switch (operation) {
       case Operation::kAnd:
-        std::fill(with(std::bit_and<char>()), into.end(), '\0');
+        combine_words(into, piece, std::bit_and<>());
+        std::ranges::fill(into.subspan(piece.size()), '\0');
         break;
       case Operation::kOr:
-        with(std::bit_or<char>());
+        combine_words(into, piece, std::bit_or<>());
         break;
       case Operation::kXor:
-        with(std::bit_xor<char>());
+        combine_words(into, piece, std::bit_xor<>());
         break;
       case Operation::kNot:
-        with([](char byte, char) { return static_cast<char>(~byte); });
+        combine_words(into, piece, [](auto, auto bits) { return ~bits; });
         break;
     }
     context.count(into.size() / types::WorkMeter::kStepBytes);

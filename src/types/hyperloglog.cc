@@ -4,6 +4,7 @@
 #include <bit>
 #include <cmath>
 #include <cstring>
+#include <functional>
 
 #include "base/codec.h"
 
@@ -81,6 +82,31 @@ struct DensePlace {
   size_t at;
   size_t shift;
 };
+
+// Eight dense registers fill six bytes. In a word, each has one byte.
+constexpr size_t kWordRegisters = 8, kPackedWordBytes = 6;
+
+uint64_t unpack_word(const char* packed) {
+  uint64_t bits = get_fixed_at<uint32_t>(packed) | uint64_t{get_fixed_at<uint16_t>(packed + 4)} << 32;
+  bits = (bits & 0xFFFFFF) | (bits >> 24) << 32;
+  bits = (bits & 0x00000FFF'00000FFF) | (bits & 0x00FFF000'00FFF000) << 4;
+  return (bits & 0x003F003F'003F003F) | (bits & 0x0FC00FC0'0FC00FC0) << 2;
+}
+
+void pack_word(uint64_t bits, char* packed) {
+  bits = (bits & 0x003F003F'003F003F) | (bits >> 2 & 0x0FC00FC0'0FC00FC0);
+  bits = (bits & 0x00000FFF'00000FFF) | (bits >> 4 & 0x00FFF000'00FFF000);
+  bits = (bits & 0xFFFFFF) | (bits >> 32) << 24;
+  put_fixed_at(packed, static_cast<uint32_t>(bits));
+  put_fixed_at(packed + 4, static_cast<uint16_t>(bits >> 32));
+}
+
+// The larger register of each pair. No register uses the highest bit of its byte, which so can take the comparison.
+uint64_t larger_of(uint64_t some, uint64_t others) {
+  constexpr uint64_t kHighest = 0x80808080'80808080;
+  const uint64_t is_larger = ((((some | kHighest) - others) & kHighest) >> 7) * 0xFF;
+  return (some & is_larger) | (others & ~is_larger);
+}
 
 // The two series of the estimator. Each ends when another term changes nothing.
 double ertl_sigma(double share) {
@@ -180,15 +206,29 @@ void HyperLogLog::make_dense() {
   if (is_dense()) return;
   Registers registers{};
   merge_into(registers);
-  bytes_.resize(kSketchHeaderBytes);
+  assign_dense(registers);
+}
+
+void HyperLogLog::assign_dense(const Registers& registers) {
   bytes_.resize(kDenseSketchBytes);
   bytes_[kEncodingAt] = kDenseSketch;
-  for (size_t i = 0; i < kRegisters; ++i) DensePlace(i).set(bytes_, registers[i]);
+  char* packed = &bytes_[kSketchHeaderBytes];
+  for (size_t i = 0; i < kRegisters; i += kWordRegisters, packed += kPackedWordBytes) {
+    uint64_t word = 0;
+    std::memcpy(&word, &registers[i], sizeof(word));
+    pack_word(word, packed);
+  }
 }
 
 void HyperLogLog::merge_into(Registers& registers) const {
   if (is_dense()) {
-    for (size_t i = 0; i < kRegisters; ++i) registers[i] = std::max(registers[i], DensePlace(i).get(bytes_));
+    const char* packed = &bytes_[kSketchHeaderBytes];
+    for (size_t i = 0; i < kRegisters; i += kWordRegisters, packed += kPackedWordBytes) {
+      uint64_t word = 0;
+      std::memcpy(&word, &registers[i], sizeof(word));
+      word = larger_of(word, unpack_word(packed));
+      std::memcpy(&registers[i], &word, sizeof(word));
+    }
     return;
   }
   for (size_t at = kSketchHeaderBytes, index = 0; at < bytes_.size();) {
@@ -212,8 +252,15 @@ void HyperLogLog::forget_count() {
 uint64_t HyperLogLog::estimate(const Registers& registers) {
   constexpr double kAlpha = 0.721347520444481703680;  // 1 / (2 ln 2)
   constexpr double kAll = kRegisters;
-  std::array<int, kRegisterMask + 1> with_value{};
-  for (const uint8_t value : registers) ++with_value[value];
+  // Neighbours mostly have the same value, and would wait for each other at one counter.
+  using Counts = std::array<int, kRegisterMask + 1>;
+  std::array<Counts, kWordRegisters> by_place{};
+  for (size_t i = 0; i < kRegisters; i += kWordRegisters) {
+#pragma GCC unroll 8
+    for (size_t place = 0; place < kWordRegisters; ++place) ++by_place[place][registers[i + place]];
+  }
+  Counts with_value{};
+  for (const Counts& each : by_place) std::ranges::transform(each, with_value, with_value.begin(), std::plus());
   double sum = kAll * ertl_tau((kAll - with_value[kRankBits + 1]) / kAll);
   for (size_t value = kRankBits; value > 0; --value) sum = (sum + with_value[value]) / 2;
   sum += kAll * ertl_sigma(with_value[0] / kAll);

@@ -11,6 +11,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 
 namespace flux::types {
 
@@ -28,14 +29,15 @@ class HyperLogLog {
   // An empty one.
   HyperLogLog();
   // REQUIRES: the bytes are valid.
-  explicit HyperLogLog(std::string_view bytes) : bytes_(bytes) {}
+  explicit HyperLogLog(std::string bytes) : bytes_(std::move(bytes)) {}
   const std::string& bytes() const { return bytes_; }
   bool is_dense() const;
 
   // Both return whether a register has changed. Call forget_count() afterwards.
   bool add(std::span<const std::string_view> elements);
   bool raise(size_t index, uint8_t value);
-  void make_dense();
+  // Call forget_count() afterwards, too.
+  void assign_dense(const Registers& registers);
 
   // Raises each of the registers to its value here.
   void merge_into(Registers& registers) const;
@@ -45,6 +47,7 @@ class HyperLogLog {
   static uint64_t estimate(const Registers& registers);
 
  private:
+  void make_dense();
   bool raise_sparse(size_t index, uint8_t value);
   void join_runs(size_t at);
 

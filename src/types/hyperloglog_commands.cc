@@ -13,9 +13,9 @@ std::string sketch_bytes(const String& string) { return string.read(0, 3 * Hyper
 HyperLogLog open_sketch(Keys& keys, size_t place) {
   String& string = keys.open<String>(place);
   if (!string.exists()) return {};
-  const std::string bytes = sketch_bytes(string);
+  std::string bytes = sketch_bytes(string);
   const HyperLogLog::Form form = HyperLogLog::form_of(bytes);
-  if (form == HyperLogLog::Form::kValid) return HyperLogLog(bytes);
+  if (form == HyperLogLog::Form::kValid) return HyperLogLog(std::move(bytes));
   keys.fail_with(form == HyperLogLog::Form::kDamaged ? "INVALIDOBJ Corrupted HLL object detected"
                                                      : "WRONGTYPE Key is not a valid HyperLogLog string value.");
   return {};
@@ -66,8 +66,8 @@ struct SketchMerge : NoFields {
   void run(Keys& keys, Answer& answer) const {
     const Union all(keys);
     HyperLogLog sketch = open_sketch(keys, 0);
-    if (all.has_dense) sketch.make_dense();
-    for (size_t i = 0; i < all.registers.size(); ++i) {
+    if (all.has_dense) sketch.assign_dense(all.registers);  // the union includes the destination
+    for (size_t i = 0; !all.has_dense && i < all.registers.size(); ++i) {
       if (all.registers[i] > 0) sketch.raise(i, all.registers[i]);
     }
     save_sketch(keys, sketch);
