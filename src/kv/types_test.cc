@@ -151,6 +151,19 @@ TEST_F(TypesTest, a_scan_of_a_set_finds_each_member_that_stays_while_the_set_gro
   EXPECT_EQ(popped, std::multiset<std::string>(all.begin(), all.end()));
 }
 
+TEST_F(TypesTest, from_version_4_on_a_rough_trim_keeps_few_large_entries) {
+  const std::string large(5'000, 'v');
+  for (int i = 0; i < 30; ++i) call({"xadd", "x", "maxlen", "~", "10", "*", "f", large});
+  EXPECT_EQ(number({"xlen", "x"}), 30U);
+  EXPECT_TRUE(group.did(SetVersion{kVersion4}));
+  EXPECT_EQ(number({"xtrim", "x", "maxlen", "~", "25"}), 5U);
+  call({"xadd", "x", "maxlen", "~", "10", "*", "f", large});
+  EXPECT_EQ(number({"xlen", "x"}), 10U);
+  for (int i = 0; i < 30; ++i) call({"xadd", "y", "maxlen", "~", "10", "*", "f", "v"});
+  EXPECT_EQ(number({"xlen", "y"}), 30U);
+  keeps_parts = true;
+}
+
 TEST_F(TypesTest, pending_entries_outlive_their_entries_and_a_dump) {
   call({"xgroup", "create", "x", std::string("g\0", 2), "0", "mkstream"});
   call({"xgroup", "create", "x", "g", "0"});

@@ -166,6 +166,7 @@ struct ListTrim {
   int64_t first = 0, last = 0;
   static void fields(auto& self, auto& io) { io(self.first, self.last); }
   static ListTrim parse(Args& args) { return args.key(), ListTrim{args.integer(), args.integer()}; }
+  uint64_t elements_among(uint64_t size) const { return size - Span::of_indexes(first, last, size).count; }
   void run(Keys& keys, Answer& answer) const {
     List& list = keys.open<List>(0);
     const Span kept = Span::of_indexes(first, last, list.size());

@@ -72,6 +72,8 @@ struct Row {
   void (*parse)(Args& args, std::string& arguments) = nullptr;
   void (*run)(std::string_view arguments, Keys& keys, Answer& answer) = nullptr;
   uint64_t (*elements)(std::string_view arguments) = nullptr;
+  // For kAll, if the arguments tell: the elements that it visits in a collection of this size.
+  uint64_t (*elements_among)(std::string_view arguments, uint64_t size) = nullptr;
   Reach (*reach)(std::string_view arguments) = nullptr;
   // Empty if the arguments are malformed.
   std::vector<Shown> (*show)(std::string_view arguments) = nullptr;
@@ -114,6 +116,12 @@ Row row(ClusterVersion version, uint16_t number, std::string_view name, int arit
     made.elements = [](std::string_view arguments) -> uint64_t {
       T command;
       return decode_arguments(arguments, command) ? command.elements() : 0;
+    };
+  }
+  if constexpr (requires(const T& command) { command.elements_among(0); }) {
+    made.elements_among = [](std::string_view arguments, uint64_t size) -> uint64_t {
+      T command;
+      return decode_arguments(arguments, command) ? command.elements_among(size) : 0;
     };
   }
   if constexpr (requires(const T& command) { command.reach(); }) {

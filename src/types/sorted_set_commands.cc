@@ -179,6 +179,10 @@ struct SortedRemoveRange {
   SortedRange range;
   static void fields(auto& self, auto& io) { io(self.range); }
   static SortedRemoveRange parse(Args& args) { return {SortedRange::parse(args, by)}; }
+  uint64_t elements_among(uint64_t size) const {
+    const auto* const ranks = std::get_if<Bounds<int64_t>>(&range.bounds);
+    return ranks != nullptr ? Span::of_indexes(ranks->low, ranks->high, size).count : size;
+  }
   void run(Keys& keys, Answer& answer) const {
     constexpr std::string_view kEvent = by == By::kRank    ? "zremrangebyrank"
                                         : by == By::kScore ? "zremrangebyscore"

@@ -49,13 +49,26 @@ struct Trim {
     return static_cast<uint64_t>(size);
   }
 
+  // A rough trim removes whole nodes of Redis, which have up to 100 entries or 4 KiB. The size of one entry stands for
+  // all: that of the pairs which XADD has just added, and otherwise that of the oldest entry.
+  static uint64_t rough_step(Keys& keys, const Stream& stream, std::span<const std::string_view> added) {
+    constexpr uint64_t kNodeEntries = 100, kNodeBytes = 4_KiB;
+    if (keys.cluster_version() < kVersion4) return kNodeEntries;
+    uint64_t bytes = 1;
+    // A node has the names only once.
+    const auto measure = [&bytes](StreamId, std::span<const std::string_view> pairs) {
+      for (size_t i = 1; i < pairs.size(); i += 2) bytes += pairs[i].size();
+      return false;
+    };
+    added.empty() ? stream.visit({0, 1}, Direction::kForward, measure) : void(measure({}, added));
+    return std::clamp<uint64_t>(kNodeBytes / bytes, 1, kNodeEntries);
+  }
   // Returns the number of entries that it has removed.
-  uint64_t apply(Keys& keys, Stream& stream) const {
-    constexpr uint64_t kRoughStep = 100;  // as many as a node of Redis has
+  uint64_t apply(Keys& keys, Stream& stream, std::span<const std::string_view> added = {}) const {
     uint64_t count = length ? stream.size() - std::min(*length, stream.size()) : 0;
     if (first_id) count = stream.size() - stream.span_of(*first_id, StreamId::max()).count;
     if (is_rough && most != 0) count = std::min(count, most);
-    if (is_rough && count < stream.size()) count -= count % kRoughStep;
+    if (is_rough && count > 0 && count < stream.size()) count -= count % rough_step(keys, stream, added);
     if (count == 0) return 0;
     if (needed == Needed::kErasePending) erase_pending(keys, stream, stream.id_at(count - 1));
     const bool spares = needed == Needed::kKeepEntry && stream.groups().size() > 0;
@@ -197,7 +210,7 @@ struct StreamAdd {
     if (id <= last) return keys.fail("The ID specified in XADD is equal or smaller than the target stream top item");
     stream.add(id, pairs);
     keys.save(stream, "xadd");
-    trim.apply(keys, stream);
+    trim.apply(keys, stream, pairs);
     answer.string(id.text());
   }
 };
@@ -281,6 +294,9 @@ struct StreamTrim {
   Trim trim;
   static void fields(auto& self, auto& io) { io(self.trim); }
   static StreamTrim parse(Args& args) { return args.key(), StreamTrim{Trim::parse(args, false)}; }
+  uint64_t elements_among(uint64_t size) const {
+    return trim.length && !trim.needed ? size - std::min(*trim.length, size) : size;
+  }
   void run(Keys& keys, Answer& answer) const { answer.integer(trim.apply(keys, keys.open<Stream>(0))); }
 };
 

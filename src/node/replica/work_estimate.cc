@@ -248,7 +248,10 @@ size_t WorkEstimate::work_of(const api::Operation& operation, const api::Command
     const Result<kv::CollectionHead> head = kv::read_head(*record);
     if (!head.ok()) continue;
     const uint64_t whole = head->bytes + head->count * kElementWorkBytes;
-    work += elements < head->count ? std::min(whole, elements * element_work_of(*record, *head)) : whole;
+    // One more, because a trim mostly follows a push that is not applied yet.
+    const uint64_t visited =
+        row->elements_among != nullptr ? row->elements_among(operation.arguments, head->count) + 1 : elements;
+    work += visited < head->count ? std::min(whole, visited * element_work_of(*record, *head)) : whole;
   }
   return work;
 }
