@@ -45,7 +45,7 @@ Status Executor::store_hash(std::string_view encoded_key, Hash& hash, Version ve
   if (!record) return state_.draft.erase(encoded_key, *old), Status();
   record->version = version;
   record->deadline = deadline;
-  state_.entry.written_bytes += record->value.size();
+  state_.entry.written_bytes += record->counted_bytes();
   state_.draft.store(encoded_key, *record, old, hash.edits());
   return {};
 }

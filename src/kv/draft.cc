@@ -110,7 +110,9 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
   }
   // Each SETBIT would otherwise leave a copy of its bitmap in the batch.
   if (record_.size() >= 1_KiB && batch_.overwrite(Family::kData, encoded_key, record_)) return;
-  const bool changes_often = (record.type > api::ValueType::kHash || record.is_spread) && !batch_.empty();
+  const bool is_large_hash = record.type == api::ValueType::kHash && record_.size() >= 1_KiB;
+  const bool changes_often =
+      (record.type > api::ValueType::kHash || record.is_spread || is_large_hash) && !batch_.empty();
   changes_often ? batch_.put_again(Family::kData, encoded_key, record_, existed)
                 : batch_.put(Family::kData, encoded_key, record_, existed);
   has_put_data_ = true;

@@ -188,6 +188,30 @@ TEST_F(HashTest, a_packed_hash_keeps_its_order) {
   EXPECT_EQ(parts_in(*owner), 129u);
 }
 
+TEST_F(HashTest, from_version_4_on_a_hash_keeps_its_order_as_long_as_in_redis) {
+  EXPECT_TRUE(owner->did(SetVersion{kVersion4}));
+  std::string pairs;
+  for (int i = 512; i > 0; --i) {
+    const std::string pair = pairs_of({{fmt::format("{:64}", i), std::string(64, 'v')}});
+    run(api::HashPut{.key = key, .pairs = pair});
+    pairs += pair;
+  }
+  EXPECT_EQ(*ask(key, {Aspect::kHashPairs}), pairs);
+  EXPECT_EQ(parts_in(*owner), 0u);
+  run(api::HashPut{.key = key, .pairs = "\1a\1v"});
+  EXPECT_EQ(parts_in(*owner), 513u);
+}
+
+TEST_F(HashTest, thousands_of_changes_to_a_large_packed_hash_fit_into_one_entry) {
+  EXPECT_TRUE(owner->did(SetVersion{kVersion4}));
+  FieldMap fields;
+  for (int i = 0; i < 500; ++i) fields[fmt::format("{:64}", i)] = std::string(64, 'v');
+  run(api::HashPut{.key = key, .pairs = pairs_of(fields)});
+  std::vector<api::Command> commands(5'000, api::HashIncrement{.key = key, .name = "n", .delta = "1"});
+  commands.emplace_back(api::SetExpiry{.key = key, .expiry = {.kind = api::Expiry::Kind::kIn, .millis = 1'000}});
+  EXPECT_TRUE(owner->apply({.commands = commands}).results.back().applied);
+}
+
 TEST_F(HashTest, one_request_spreads_several_hashes_of_a_slot) {
   const std::string many = pairs_of(numbered_fields(1'100)), fewer = pairs_of(numbered_fields(200));
   const api::Command commands[] = {api::HashPut{.key = key, .pairs = many},

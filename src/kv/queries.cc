@@ -99,7 +99,9 @@ Result<std::string> sample_of(const Hash& hash, const api::Query& query, const a
                   fmt::format("value is out of range: a sample has at most {} fields", limits.fields));
   }
   Rng rng(sample.seed);
-  const uint64_t candidates = std::min(hash.count(), std::max(2 * count, kSampledFieldsMin));
+  // The fields of a packed hash have no places at which a stretch could begin.
+  const uint64_t candidates =
+      hash.is_spread() ? std::min(hash.count(), std::max(2 * count, kSampledFieldsMin)) : hash.count();
   FLUX_TRY(std::vector<std::string> names,
            neighbours_of(hash, static_cast<uint32_t>(rng.next()), candidates, limits.answer_bytes));
   std::string out;

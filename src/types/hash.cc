@@ -275,8 +275,10 @@ Result<bool> Hash::set(std::string_view name, std::string_view value, WallMillis
   }
   count_ += old ? 0U : 1U;
   bytes_ = (old ? bytes_ - old->bytes : bytes_ + name.size()) + value.size();
-  const bool fits_head = count_ <= kPackedFieldsMax && bytes_ <= kPackedBytesMax &&
-                         std::max(name.size(), value.size()) <= kPackedTextBytesMax && deadline == kNever;
+  const bool is_small = context().store.cluster_version() >= kVersion4
+                            ? count_ <= kPackedFieldsMax
+                            : count_ <= kPackedFieldsMaxOfVersion3 && bytes_ <= kPackedBytesMaxOfVersion3;
+  const bool fits_head = is_small && std::max(name.size(), value.size()) <= kPackedTextBytesMax && deadline == kNever;
   if (!is_spread() && !fits_head) FLUX_RETURN_IF_ERROR(spread());
   if (is_spread()) {
     if (old) erase_segments(name, *old);

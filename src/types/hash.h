@@ -43,9 +43,11 @@ class Hash final : public Value {
  public:
   static constexpr api::ValueType kType = api::ValueType::kHash;
   // A hash stays packed within these limits, and is never packed again. They must be the same on all replicas.
-  static constexpr size_t kPackedFieldsMax = 128;
+  static constexpr size_t kPackedFieldsMax = 512;
   static constexpr size_t kPackedTextBytesMax = 64;
-  static constexpr size_t kPackedBytesMax = 2_KiB;
+  // Below cluster version 4, these two hold as well.
+  static constexpr size_t kPackedFieldsMaxOfVersion3 = 128;
+  static constexpr size_t kPackedBytesMaxOfVersion3 = 2_KiB;
 
   // The hash reads the bytes of the record until it calls the store for the first time.
   Hash(Context& context, std::string_view encoded_key, const Record* record);

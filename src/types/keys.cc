@@ -137,7 +137,7 @@ bool Keys::commit(const Saved& saved, Version version) {
   if (record) record->version = version, record->deadline = opened->deadline;
   if (record && record->is_packed_string() && record->expired_at(now())) record.reset();
   if (record) {
-    context_.work_bytes += record->value.size();
+    context_.work_bytes += record->counted_bytes();
     context_.store.set_event(saved.event);
     context_.store.store(key, *record, old, is_first ? opened->value->edits() : std::string_view());
     return true;

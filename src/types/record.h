@@ -41,6 +41,11 @@ struct Record {
   bool is_packed_string() const { return is_string() && !is_spread; }
   // Empty unless is_packed_string().
   std::string_view packed_string() const { return is_packed_string() ? value : std::string_view(); }
+  // The bytes that a change of the record counts towards the limits of its entry. Thousands of small changes to one
+  // packed hash must stay within those. No packed hash of cluster version 3 reaches the cap.
+  size_t counted_bytes() const {
+    return type == api::ValueType::kHash && !is_spread ? std::min<size_t>(value.size(), 2'560) : value.size();
+  }
   bool expired_at(WallMillis clock) const {
     return (deadline.has_value() && *deadline <= clock) || last_field_deadline <= clock;
   }

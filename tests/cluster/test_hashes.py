@@ -41,6 +41,9 @@ def test_hashes_move_restart_and_are_no_strings():
         assert list(client.hgetall("small").items()) == [("z", "1"), ("n", "5")] and client.ttl("small") > 0
         assert sorted(client.scan_iter(_type="hash")) == ["large", "small"]
         assert len({client.hrandfield("large") for _ in range(600)}) > 300, "a sample comes from one corner of the hash"
+        client.hset("packed", mapping=dict.fromkeys(range(500, 0, -1), 1))
+        assert client.hkeys("packed") == [str(number) for number in range(500, 0, -1)]
+        assert len({client.hrandfield("packed") for _ in range(600)}) > 200 and client.delete("packed")
         assert "out of range" in refusal(client, "HRANDFIELD", "small", -10**15)
 
         assert refusal(client, "GET", "small").startswith("WRONGTYPE") and client.mget("small") == [None]

@@ -98,11 +98,12 @@ class Workload:
         return name, key, value
 
     def hash_command(self, keys):
-        """Like string_command(). A hash with over 128 fields or a long value is spread over several records."""
-        key = self.random.choice(["hash:small", "nhash:small", "nhash:many", "zhash:long"])
+        """Like string_command(). A hash with many fields or a long value is spread over several records."""
+        key = self.random.choice(["hash:small", "nhash:small", "nhash:some", "nhash:many", "zhash:long"])
         number = self.random.randrange(100)
         if key not in keys:
-            count, repeat = {"nhash:many": (150, 1), "zhash:long": (3, 100)}.get(key, (3, 1))
+            sizes = {"nhash:some": (150, 1), "nhash:many": (550, 1), "zhash:long": (3, 100)}
+            count, repeat = sizes.get(key, (3, 1))
             keys[key] = [{"sum": "0", **{f"f{i}": str(i) * repeat for i in range(count)}}, NO_DEADLINE]
             return "HSET", key, *(word for pair in keys[key][0].items() for word in pair)
         fields = keys[key][0]
