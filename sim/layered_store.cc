@@ -18,7 +18,8 @@ constexpr double kFlushAfterSave = 0.1;
 
 class Table final : public engine::StoredGroup {
  public:
-  Table(GroupId id, uint64_t hash_seed) : id_(id), records_(engine::make_memory_engine({.hash_seed = hash_seed})) {}
+  Table(GroupId id, uint64_t hash_seed)
+      : id_(id), is_slow_(hash_seed % 2 == 0), records_(engine::make_memory_engine({.hash_seed = hash_seed})) {}
 
   Status read_file(env::Fs& fs, const std::string& dir) {
     FLUX_TRY(const auto reader, engine::SnapshotReader::open(fs, fmt::format("{}/{}", dir, id_)));
@@ -54,6 +55,7 @@ class Table final : public engine::StoredGroup {
     }
     return bytes <= bytes_max ? Status() : engine::values_too_large(bytes_max);
   }
+  bool waits_for_disk(Family) const override { return is_slow_; }
   std::unique_ptr<engine::Snapshot> snapshot(Use) const override { return records_->snapshot(); }
   Result<bool> get_durable(Family family, std::string_view key, std::string& value) const override {
     return durable_->get(family, key, value);
@@ -89,6 +91,7 @@ class Table final : public engine::StoredGroup {
   };
 
   const GroupId id_;
+  const bool is_slow_;
   const std::unique_ptr<engine::Engine> records_;
   std::unique_ptr<engine::Snapshot> durable_ = records_->snapshot();
   bool is_changed_ = false;

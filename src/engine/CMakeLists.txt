@@ -4,7 +4,7 @@ flux_library(engine
           rocksdb/compactor.cc rocksdb/downgrade.cc rocksdb/erased_ranges.cc rocksdb/fetcher.cc rocksdb/layer.cc
           rocksdb/layer_budget.cc rocksdb/old_rocks.cc rocksdb/rocks_engine.cc rocksdb/rocks_group.cc rocksdb/rocks_iterator.cc
           rocksdb/rocks_options.cc rocksdb/rocks_readers.cc rocksdb/rocks_store.cc rocksdb/rocks_writer.cc
-          rocksdb/unsaved_layers.cc
+          rocksdb/unsaved_layers.cc rocksdb/disk_waits.cc
   DEPS env
   USES absl::btree absl::flat_hash_map FluxKV::rocksdb)
 if(FLUX_SANITIZE STREQUAL "thread")
@@ -22,7 +22,7 @@ endif()
 flux_test(engine
   SOURCES batch_test.cc engine_test.cc engine_model_test.cc snapshot_file_test.cc memory/leaf_test.cc
           rocksdb/disk_faults_test.cc rocksdb/downgrade_test.cc rocksdb/erased_ranges_test.cc rocksdb/layers_test.cc
-          rocksdb/rocks_iterator_test.cc rocksdb/rocks_store_test.cc
+          rocksdb/rocks_iterator_test.cc rocksdb/rocks_store_test.cc rocksdb/disk_waits_test.cc
   DEPS engine env_testing)
 
 flux_fuzz(snapshot snapshot_fuzz.cc DEPS engine env_testing)

@@ -18,6 +18,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "base/status.h"
 #include "base/types.h"
@@ -122,10 +123,19 @@ class Engine {
   // About as many bytes come from the disk for one key of kData, whatever the caller wants of its value. It is
   // the average size of the values that were used last. Cheap.
   virtual size_t disk_bytes_per_key() const { return 0; }
-  // Lets other threads read these keys of kData, so that reads of them in the next moments hardly ever wait for the
-  // disk. Returns true if they are in memory already. Otherwise one of those threads calls `done`, unless the engine is
-  // destroyed before. The caller bounds the number of keys under way.
-  virtual bool fetch(std::span<const std::string_view> /*keys*/, absl::AnyInvocable<void()> /*done*/) { return true; }
+  // Whether reads of the family have lately waited for the disk, on average. Cheap; any thread may call it.
+  virtual bool waits_for_disk(Family) const { return false; }
+  // Looks a key of kData up without the disk. kNothing: that does not tell.
+  virtual Batch::Found find_in_memory(std::string_view /*key*/, PinnedValue&) { return Batch::Found::kNothing; }
+  // Reads a snapshot only so that the caches get the data.
+  using Rehearsal = absl::AnyInvocable<void(const Snapshot&)>;
+  // Lets other threads read these keys of kData and run the rehearsals, so that the same reads hardly ever wait for the
+  // disk in the next moments. Returns true if there is nothing to do. Otherwise one of those threads calls `done`,
+  // unless the engine is destroyed before. The caller bounds the work under way.
+  virtual bool fetch(std::span<const std::string_view> /*keys*/, std::vector<Rehearsal> /*rehearsals*/,
+                     absl::AnyInvocable<void()> /*done*/) {
+    return true;
+  }
   // Iterates over the keys in [low, high); an empty `high` means no upper bound. The iterator must not outlive the
   // engine.
   virtual std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) = 0;

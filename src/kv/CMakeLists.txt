@@ -3,7 +3,7 @@ flux_library(kv
     state_machine.cc apply.cc apply_shards.cc apply_strings.cc clock_repair.cc shard_export.cc reader.cc
     apply_eviction.cc apply_hashes.cc apply_load.cc bits.cc collection_format.cc operations.cc queries.cc snapshot_read.cc snapshot_store.cc string_history.cc
     txn_participant.cc batch_data.cc batch_run.cc locks.cc prepared_effects.cc txn_step.cc
-    executor.cc group_state.cc apply_settings.cc apply_indexes.cc index_reads.cc indexes.cc
+    executor.cc group_state.cc apply_settings.cc apply_indexes.cc index_reads.cc indexes.cc rehearsal.cc
   DEPS index types api engine base)
 
 flux_test(kv

@@ -97,23 +97,36 @@ std::unique_ptr<Fetcher::Job> Fetcher::make_job(std::span<const std::string_view
 
 // The loop does not look into RocksDB's cache first: version 7.8 reads partitions of an index from the disk even if it
 // is told not to.
-bool Fetcher::fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) {
-  if (keys.empty()) return true;
+bool Fetcher::fetch(std::span<const std::string_view> keys, std::vector<absl::AnyInvocable<void()>> others,
+                    absl::AnyInvocable<void()> done) {
+  if (keys.empty() && others.empty()) return true;
   struct Whole {
-    size_t keys_left;  // guarded by the exchange's mutex
+    size_t left;  // keys and others; guarded by the exchange's mutex
     absl::AnyInvocable<void()> done;
   };
-  const auto whole = std::make_shared<Whole>(Whole{keys.size(), std::move(done)});
-  for (size_t begin = 0; begin < keys.size(); begin += kJobKeysMax) {
-    std::unique_ptr<Job> job = make_job(keys.subspan(begin, std::min(kJobKeysMax, keys.size() - begin)));
+  const auto whole = std::make_shared<Whole>(Whole{keys.size() + others.size(), std::move(done)});
+  // A job reads its keys one after another, so on a slow disk each thread gets a part.
+  const size_t job_keys =
+      stored_->waits_for_disk(Family::kData)
+          ? std::min((keys.size() + RecordReaders::kThreadsMax - 1) / RecordReaders::kThreadsMax, kJobKeysMax)
+          : kJobKeysMax;
+  for (size_t begin = 0; begin < keys.size(); begin += job_keys) {
+    std::unique_ptr<Job> job = make_job(keys.subspan(begin, std::min(job_keys, keys.size() - begin)));
     host_.readers().submit([stored = stored_, exchange = exchange_, whole, job = std::move(job)]() mutable {
       if (!exchange->is_closed) exchange->read(*job, *stored);
       const std::lock_guard lock(exchange->mutex);
       if (exchange->is_closed) return;
-      whole->keys_left -= job->records.size();
+      whole->left -= job->records.size();
       exchange->finished.push_back(std::move(job));
       exchange->has_finished = true;
-      if (whole->keys_left == 0) whole->done();
+      if (whole->left == 0) whole->done();
+    });
+  }
+  for (absl::AnyInvocable<void()>& each : others) {
+    host_.readers().submit([exchange = exchange_, whole, work = std::move(each)]() mutable {
+      if (!exchange->is_closed) std::exchange(work, nullptr)();
+      const std::lock_guard lock(exchange->mutex);
+      if (!exchange->is_closed && --whole->left == 0) whole->done();
     });
   }
   return false;

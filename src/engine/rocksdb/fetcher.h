@@ -25,8 +25,9 @@ class Fetcher {
   Fetcher(const Fetcher&) = delete;
   Fetcher& operator=(const Fetcher&) = delete;
 
-  // As Engine::fetch().
-  bool fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done);
+  // As Engine::fetch(). `others` are its rehearsals.
+  bool fetch(std::span<const std::string_view> keys, std::vector<absl::AnyInvocable<void()>> others,
+             absl::AnyInvocable<void()> done);
   // kErased: RocksDB lacks the key. kNothing: it is not known. The value is valid until drop_old() or forget().
   Batch::Found find(std::string_view key, PinnedValue& value);
   // Call it often.

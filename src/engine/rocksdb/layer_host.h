@@ -28,6 +28,7 @@ class StoredGroup {
 
   virtual Result<bool> get(Family family, std::string_view key, PinnedValue& value) const = 0;
   virtual Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const = 0;
+  virtual bool waits_for_disk(Family family) const = 0;
   // kWalk: for a short iteration. It fills the cache, and starts a compaction if it meets many deleted keys.
   enum class Use : uint8_t { kWalk, kCopy };
   virtual std::unique_ptr<Snapshot> snapshot(Use use) const = 0;
@@ -60,6 +61,9 @@ class LayerWriter {
 // Runs the jobs that read stored groups, in any order. Thread-safe.
 class RecordReaders {
  public:
+  // So many jobs run at once, while they wait for a disk.
+  static constexpr size_t kThreadsMax = 32;
+
   virtual ~RecordReaders() = default;
   // The callers bound the queue.
   virtual void submit(absl::AnyInvocable<void()> job) = 0;

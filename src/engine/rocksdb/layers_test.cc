@@ -380,7 +380,7 @@ class Fetches : public Layers {
   // Returns whether the keys had to come from the disk.
   bool fetch(std::span<const std::string_view> wanted) {
     const auto is_done = std::make_shared<std::atomic<bool>>(false);
-    if (engine->fetch(wanted, [is_done] { *is_done = true; })) return false;
+    if (engine->fetch(wanted, {}, [is_done] { *is_done = true; })) return false;
     EXPECT_TRUE(comes_true([&] { return is_done->load(); }));
     return true;
   }
@@ -422,7 +422,7 @@ TEST_F(Fetches, hold_a_bounded_part_of_large_values) {
   change_below_layers(std::move(batch));
   keys.assign(names.begin(), names.end());
   EXPECT_TRUE(fetch(keys));
-  const auto is_held = [&](std::string_view key) { return engine->fetch({&key, 1}, [] {}); };
+  const auto is_held = [&](std::string_view key) { return engine->fetch({&key, 1}, {}, [] {}); };
   const auto held = static_cast<size_t>(std::ranges::count_if(keys, is_held));
   EXPECT_GT(held, 0U);
   EXPECT_LE(held * 200_KiB, 16_MiB);
@@ -454,9 +454,28 @@ TEST_F(Fetches, never_bring_back_an_older_state) {
   EXPECT_EQ(value_of("k1"), "none");
 }
 
+TEST_F(Fetches, end_after_their_rehearsals_which_see_the_layers) {
+  Batch batch;
+  batch.put(Family::kData, "k1", "new");
+  ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  std::vector<std::string> seen(2);
+  std::vector<Engine::Rehearsal> rehearsals;
+  for (size_t i = 0; i < seen.size(); ++i)
+    rehearsals.emplace_back(
+        [&, i](const Snapshot& state) { EXPECT_TRUE(*state.get(Family::kData, keys[i], seen[i])); });
+  const auto is_done = std::make_shared<std::atomic<bool>>(false);
+  ASSERT_FALSE(engine->fetch(keys, std::move(rehearsals), [is_done] { *is_done = true; }));
+  ASSERT_TRUE(comes_true([&] { return is_done->load(); }));
+  EXPECT_EQ(seen[0] + seen[1], "oldnew");
+}
+
 TEST_F(Fetches, may_outlive_their_engine) {
   const auto calls = std::make_shared<std::atomic<int>>(0);
-  for (int i = 0; i < 50; ++i) engine->fetch(keys, [calls] { ++*calls; });
+  for (int i = 0; i < 50; ++i) {
+    std::vector<Engine::Rehearsal> rehearsals;
+    rehearsals.emplace_back([](const Snapshot& state) { EXPECT_TRUE(state.all_of(Family::kData)->valid()); });
+    engine->fetch(keys, std::move(rehearsals), [calls] { ++*calls; });
+  }
   engine.reset();
   const int before = *calls;
   store.reset();

@@ -91,18 +91,28 @@ Result<bool> RocksEngine::get(Family family, std::string_view key, PinnedValue& 
 
 void RocksEngine::prefetch(Family family, std::span<const std::string_view> keys) { open_->prefetch(family, keys); }
 
-bool RocksEngine::fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) {
+Found RocksEngine::find_in_memory(std::string_view key, PinnedValue& value) {
+  const Found found = open_->find(Family::kData, key, value);
+  return found != Found::kNothing ? found : find_below_open(Family::kData, key, value);
+}
+
+bool RocksEngine::fetch(std::span<const std::string_view> keys, std::vector<Rehearsal> rehearsals,
+                        absl::AnyInvocable<void()> done) {
   constexpr size_t kWindow = 16;
   std::vector<std::string_view> missing;
   PinnedValue value;
   for (size_t i = 0; i < keys.size(); ++i) {
     if (i % kWindow == 0 && i + 1 < keys.size())
       prefetch(Family::kData, keys.subspan(i, std::min(kWindow, keys.size() - i)));
-    Found found = open_->find(Family::kData, keys[i], value);
-    if (found == Found::kNothing) found = find_below_open(Family::kData, keys[i], value);
+    const Found found = find_in_memory(keys[i], value);
     found == Found::kNothing ? missing.push_back(keys[i]) : fetcher_.note_size(found == Found::kPut ? value.size() : 0);
   }
-  return fetcher_.fetch(missing, std::move(done));
+  std::vector<absl::AnyInvocable<void()>> others;
+  others.reserve(rehearsals.size());
+  for (Rehearsal& each : rehearsals)
+    others.emplace_back(
+        [rehearse = std::move(each), now = state(StoredGroup::Use::kWalk)]() mutable { rehearse(*now); });
+  return fetcher_.fetch(missing, std::move(others), std::move(done));
 }
 
 Status RocksEngine::multi_get(std::span<Lookup> lookups, size_t bytes_max) {

@@ -28,7 +28,10 @@ class RocksEngine final : public Engine {
   void prefetch(Family family, std::span<const std::string_view> keys) override;
   bool reads_disk() const override { return true; }
   size_t disk_bytes_per_key() const override { return fetcher_.usual_bytes(); }
-  bool fetch(std::span<const std::string_view> keys, absl::AnyInvocable<void()> done) override;
+  bool waits_for_disk(Family family) const override { return stored_->waits_for_disk(family); }
+  Batch::Found find_in_memory(std::string_view key, PinnedValue& value) override;
+  bool fetch(std::span<const std::string_view> keys, std::vector<Rehearsal> rehearsals,
+             absl::AnyInvocable<void()> done) override;
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Snapshot> snapshot() override { return state(StoredGroup::Use::kCopy); }

@@ -4,6 +4,7 @@
 #include <rocksdb/write_batch.h>
 
 #include <chrono>
+#include <optional>
 #include <thread>
 
 #include "base/text.h"
@@ -37,8 +38,8 @@ rocksdb::PinnableSlice& pinned(PinnedValue& value) {
 
 class RocksSnapshot final : public Snapshot {
  public:
-  RocksSnapshot(rocksdb::DB& db, GroupId group, Compactor* compactor)
-      : db_(db), group_(group), compactor_(compactor), snapshot_(db.GetSnapshot()) {}
+  RocksSnapshot(rocksdb::DB& db, GroupId group, Compactor* compactor, DiskWaits* waits)
+      : db_(db), group_(group), compactor_(compactor), waits_(waits), snapshot_(db.GetSnapshot()) {}
   ~RocksSnapshot() override { db_.ReleaseSnapshot(snapshot_); }
 
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) const override {
@@ -49,17 +50,22 @@ class RocksSnapshot final : public Snapshot {
     return open(family, low, high, Direction::kBackward);
   }
   Result<bool> get(Family family, std::string_view key, std::string& value) const override {
+    std::optional<DiskWaits::Watch> watch;
+    if (waits_ != nullptr) watch.emplace(*waits_, family);
     rocksdb::ReadOptions options;
     options.snapshot = snapshot_;
     const rocksdb::Status status = db_.Get(options, slice(RocksKey(group_).of(family, key)), &value);
     if (status.IsNotFound()) return false;
     FLUX_RETURN_IF_ERROR(from_rocks(status, "get"));
+    if (waits_ != nullptr) waits_->note_value(value.size());
     return true;
   }
 
  private:
   std::unique_ptr<Iterator> open(Family family, std::string_view low, std::string_view high,
                                  Direction direction) const {
+    std::optional<DiskWaits::Watch> watch;
+    if (waits_ != nullptr) watch.emplace(*waits_, family);
     return iterate_rocks(db_, *snapshot_, std::string(RocksKey(group_).of(family, low)),
                          std::string(RocksKey(group_).end_of(family, high)), direction, compactor_);
   }
@@ -67,6 +73,7 @@ class RocksSnapshot final : public Snapshot {
   rocksdb::DB& db_;
   const GroupId group_;
   Compactor* const compactor_;  // see iterate_rocks()
+  DiskWaits* const waits_;      // null: no loop waits for these reads
   const rocksdb::Snapshot* const snapshot_;
 };
 
@@ -103,12 +110,14 @@ Result<uint64_t> RocksGroup::open() {
 // --- Reading ---------------------------------------------------------------------------------------------------------
 
 Result<bool> RocksGroup::get(Family family, std::string_view key, PinnedValue& value) const {
+  const DiskWaits::Watch watch(waits_, family);
   rocksdb::PinnableSlice& found = pinned(value);
   const rocksdb::Status status =
       db_.Get({}, db_.DefaultColumnFamily(), slice(RocksKey(group_).of(family, key)), &found);
   if (status.IsNotFound()) return false;
   FLUX_RETURN_IF_ERROR(from_rocks(status, "get"));
   value.point_at(view(found));
+  waits_.note_value(found.size());
   return true;
 }
 
@@ -118,6 +127,8 @@ Status RocksGroup::multi_get(std::span<Lookup* const> lookups, size_t bytes_max)
     FLUX_TRY(only.found, get(only.family, only.key, only.value));
     return !only.found || only.value.size() <= bytes_max ? Status() : values_too_large(bytes_max);
   }
+  if (lookups.empty()) return {};
+  const DiskWaits::Watch watch(waits_, lookups.front()->family, lookups.size());
   std::vector<std::string> keys;
   std::vector<rocksdb::Slice> slices;
   std::vector<rocksdb::PinnableSlice> values(lookups.size());
@@ -147,7 +158,8 @@ Status RocksGroup::multi_get(std::span<Lookup* const> lookups, size_t bytes_max)
 }
 
 std::unique_ptr<Snapshot> RocksGroup::snapshot(Use use) const {
-  return std::make_unique<RocksSnapshot>(db_, group_, use == Use::kWalk ? &compactor_ : nullptr);
+  const bool is_walk = use == Use::kWalk;
+  return std::make_unique<RocksSnapshot>(db_, group_, is_walk ? &compactor_ : nullptr, is_walk ? &waits_ : nullptr);
 }
 
 Result<bool> RocksGroup::get_durable(Family family, std::string_view key, std::string& value) const {

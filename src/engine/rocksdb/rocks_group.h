@@ -7,6 +7,7 @@
 
 #include "engine/engine.h"
 #include "engine/rocksdb/compactor.h"
+#include "engine/rocksdb/disk_waits.h"
 #include "engine/rocksdb/layer_host.h"
 #include "engine/rocksdb/rocks_keys.h"
 
@@ -17,12 +18,14 @@ inline uint64_t table_file_bytes_min(const rocksdb::Options& options) { return o
 
 class RocksGroup final : public StoredGroup {
  public:
-  RocksGroup(rocksdb::DB& db, Compactor& compactor, GroupId id) : db_(db), compactor_(compactor), group_(id) {}
+  RocksGroup(rocksdb::DB& db, Compactor& compactor, DiskWaits& waits, GroupId id)
+      : db_(db), compactor_(compactor), waits_(waits), group_(id) {}
 
   GroupId id() const override { return group_; }
   Result<uint64_t> open() override;
   Result<bool> get(Family family, std::string_view key, PinnedValue& value) const override;
   Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const override;
+  bool waits_for_disk(Family family) const override { return waits_.is_slow(family); }
   std::unique_ptr<Snapshot> snapshot(Use use) const override;
   Result<bool> get_durable(Family family, std::string_view key, std::string& value) const override;
   uint64_t approximate_count(Family family, std::string_view low, std::string_view high) const override;
@@ -45,6 +48,7 @@ class RocksGroup final : public StoredGroup {
 
   rocksdb::DB& db_;
   Compactor& compactor_;
+  DiskWaits& waits_;
   const GroupId group_;
   uint64_t erased_ = 0;  // keys, one by one, since their last compaction
 };

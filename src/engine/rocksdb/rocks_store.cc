@@ -72,7 +72,7 @@ class RocksStoreImpl final : public RocksStore, public LayerHost {
     }
     // A new engine of the group would have to wait for the job, and so for the layers of all other groups.
     if (!writer_.has_jobs(group) && is_empty(group)) return {};
-    writer_.submit(group, [this, group] { return RocksGroup(*db_, *compactor_, group).clear(); });
+    writer_.submit(group, [this, group] { return RocksGroup(*db_, *compactor_, waits_, group).clear(); });
     return {};
   }
 
@@ -128,7 +128,7 @@ class RocksStoreImpl final : public RocksStore, public LayerHost {
   }
 
   std::shared_ptr<StoredGroup> stored(GroupId group) override {
-    return std::make_shared<RocksGroup>(*db_, *compactor_, group);
+    return std::make_shared<RocksGroup>(*db_, *compactor_, waits_, group);
   }
   Time now() const override { return std::chrono::steady_clock::now(); }
   LayerBudget& budget() override { return budget_; }
@@ -157,11 +157,12 @@ class RocksStoreImpl final : public RocksStore, public LayerHost {
   const RocksOptions options_;
   const std::shared_ptr<rocksdb::Cache> cache_;  // shared with the database
   LayerBudget budget_;
+  DiskWaits waits_;
   std::unique_ptr<rocksdb::Env> env_;
   std::unique_ptr<rocksdb::DB> db_;
   std::unique_ptr<Compactor> compactor_;  // ends before the database
   RocksWriter writer_;                    // ends before both
-  RocksReaders readers_;                  // likewise
+  RocksReaders readers_{waits_};          // likewise
   std::mutex mutex_;                      // guards the members below
   std::condition_variable flush_done_;
   std::set<GroupId> engines_;

@@ -56,8 +56,8 @@ bool Leadership::is_log_stuck(MonoTime now) const {
 
 bool Leadership::is_engine_stuck(MonoTime now) const {
   const auto is_late = [now](MonoTime since) { return now - since >= kEngineLate; };
-  const std::optional<MonoTime> reads = ahead_.reads_wait_since();
-  return (committed_.engine_wait() && is_late(committed_.engine_wait()->since)) || (reads && is_late(*reads));
+  const MonoTime requests = std::min(now, ahead_.requests_wait_since());
+  return (committed_.engine_wait() && is_late(committed_.engine_wait()->since)) || is_late(requests);
 }
 
 bool Leadership::is_fit(MonoTime now) const {

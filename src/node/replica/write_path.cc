@@ -147,7 +147,8 @@ void WritePath::write(const api::WriteRequest& request, api::WriteDone done, con
   // A group of the newest version can apply every command of a client. route() checks all other requests.
   const bool needs_check = !waiter.may_reroute || state_machine_.cluster_version() < kNewestVersion;
   if (core().may_propose().ok() && !holds_writes_back() && !queue_.has_pending() && !needs_check &&
-      !waits_for_quotas() && (gate_.is_open() || gate_.lets_pass(request, waiter, host_.loop().now()))) {
+      !waits_for_quotas() && (replica_.install || !ahead_.lacks_sizes(waiter.number, request)) &&
+      (gate_.is_open() || gate_.lets_pass(request, waiter, host_.loop().now()))) {
     Status status = estimate_work(request, false, waiter.work);
     if (status.ok()) status = gather(request, waiter);
     return status.ok() ? replica_.wake() : refuse(std::move(waiter), status);
@@ -233,6 +234,8 @@ void WritePath::route(WaitingWrite write) {
     const Status allowed = state_machine_.check_proposal(write.request);
     if (allowed.ok()) {
       const api::DecodedRequest& proposal = state_machine_.proposal();
+      if (!replica_.install && ahead_.lacks_sizes(write.waiter.number, proposal.view()))
+        return keep_pending(std::move(write));
       if (!gate_.is_open() && !gate_.lets_pass(proposal.view(), write.waiter, host_.loop().now())) {
         write.waiter.waits.set(api::Wait::kBlockedClients, host_.loop().now());
         return queue_.add_deferred(std::move(write));
@@ -324,8 +327,11 @@ void WritePath::keep_pending(WaitingWrite write) {
   if (replica_.is_retiring) return send_elsewhere(std::move(write));
   const bool awaits_measure = quotas_.is_ahead_of_measure() && replica_.leads();
   if (awaits_measure) FLUX_PROBE("a write waits until a quota has counted the earlier ones");
-  if (!awaits_measure) FLUX_PROBE("a write waits for a leader");
-  write.waiter.waits.set(awaits_measure ? api::Wait::kEarlierEntries : api::Wait::kLeader, host_.loop().now());
+  const api::Wait why = awaits_measure             ? api::Wait::kEarlierEntries
+                        : ahead_.waits_for_sizes() ? api::Wait::kEngine
+                                                   : api::Wait::kLeader;
+  if (why == api::Wait::kLeader) FLUX_PROBE("a write waits for a leader");
+  write.waiter.waits.set(why, host_.loop().now());
   queue_.add_pending(std::move(write));
   replica_.wake();
 }
@@ -367,6 +373,7 @@ api::Wait WritePath::wait_of_next() const {
   const uint64_t kept = host_.admission().is_disk_short() ? kRoomForOtherLeaders : kRoomForDeletions;
   if (!log_.has_room(queue_.next_entry_bytes(), kept)) return kDisk;
   if (!scripts_.wants_next()) return core().has_room_for(queue_.next_entry_bytes()) ? kNone : kQuorum;
+  if (ahead_.fetches_for_scripts()) return kEngine;
   // Scripts read the state that their entry will find.
   return replica_.is_readable() && core().applied_index() == core().last_index() ? kNone : kEarlierEntries;
 }
@@ -381,6 +388,11 @@ bool WritePath::waits_for_copies() const {
 }
 
 bool WritePath::propose_next(MonoTime now) {
+  if (ahead_.is_needed() && scripts_.wants_next() && core().may_propose().ok() &&
+      !ahead_.fetch_for_scripts(queue_.last_number_of_next_entry(), queue_.next_requests())) {
+    queue_.close_next_entry();  // the keys of later scripts would be missing
+    return false;
+  }
   if (!queue_.has_proposed()) copied_bytes_ = 0;
   if (queue_.next_entry_copies() > 0 && core().may_propose().ok()) {
     if (copied_bytes_ == 0 && host_.admission().memory_bytes_max() != 0) host_.wrote_much();

@@ -28,7 +28,7 @@ class WritePath {
     ReplicaContext& replica;
     const ReplicaLog& log;
     const ApplyQueue& committed;
-    const ReadAhead& ahead;
+    ReadAhead& ahead;
     Leadership& leadership;
     Evictor& evictor;
     WaitQueue& waits;
@@ -58,6 +58,7 @@ class WritePath {
   void propose_gathered(MonoTime now) {
     if (queue_.has_latched() && !core().may_propose().ok()) scripts_.abandon();
     if (may_retry_deferred()) retry_deferred();
+    if (ahead_.waits_for_sizes() && !replica_.install && ahead_.fetch_sizes(queue_)) retry_pending();
     bool has_proposed = false;
     for (bool goes_on = true; goes_on && may_propose_next(); has_proposed = true) goes_on = propose_next(now);
     if (has_proposed) entry_waits_ = {};
@@ -224,7 +225,7 @@ class WritePath {
   kv::StateMachine& state_machine_;
   const ReplicaLog& log_;
   const ApplyQueue& committed_;
-  const ReadAhead& ahead_;
+  ReadAhead& ahead_;
   Leadership& leadership_;
   Evictor& evictor_;
   const Reads reads_;

@@ -219,12 +219,17 @@ void WritePath::on_installed(EntryId last) {
 
 void WritePath::fail_late_unproposed(MonoTime now, const Status& no_leader) {
   queue_.extend_deadlines(now + host_.replica_options().request_timeout.get());
-  fail(queue_.take_late_pending(now), no_leader);
+  const auto slow_disk = [] {
+    return Status(ErrorCode::kUnavailable, "the disk did not answer in time; nothing was done");
+  };
+  fail(queue_.take_late_pending(now), ahead_.waits_for_sizes() && replica_.leads() ? slow_disk() : no_leader);
   scripts_.retry_locked();
   if (queue_.has_deferred()) retry_deferred();
   if (!has_room_for_next()) {
     fail(queue_.take_late_gathered(now),
-         Status(ErrorCode::kOverloaded, "too much was waiting for a quorum, for too long; nothing was done"));
+         ahead_.fetches_for_scripts()
+             ? slow_disk()
+             : Status(ErrorCode::kOverloaded, "too much was waiting for a quorum, for too long; nothing was done"));
   }
 }
 

@@ -16,7 +16,8 @@ constexpr size_t kReservedWritesMax = 1'024;
 // --- Gathered --------------------------------------------------------------------------------------------------------
 
 Status WriteQueue::gather(WriteWaiter& waiter, absl::FunctionRef<Status(std::string&)> append) {
-  const bool is_new = gathered_.empty() || gathered_.back().bytes.size() >= entry_bytes_target_ ||
+  const bool is_new = gathered_.empty() || gathered_.back().is_closed ||
+                      gathered_.back().bytes.size() >= entry_bytes_target_ ||
                       gathered_.back().work_bytes + waiter.work.bytes > api::kEntryWorkTarget;
   if (is_new) {
     EntryDraft& draft = gathered_.emplace_back();
@@ -76,7 +77,7 @@ void WriteQueue::gather_alone_first(WaitingWrite write) {
   std::vector<WaitingWrite> one;
   one.push_back(std::move(write));
   gather_first(std::move(one));
-  gathered_.front().work_bytes = api::kEntryWorkTarget + 1;
+  close_next_entry();
 }
 
 void WriteQueue::add_latched(WaitingWrite write) {

@@ -1,0 +1,65 @@
+#include "engine/rocksdb/disk_waits.h"
+
+#include <rocksdb/perf_context.h>
+
+#include <algorithm>
+
+namespace flux::engine {
+namespace {
+
+// A block comes from the kernel's cache in less time.
+constexpr std::chrono::microseconds kBlockFromDisk{60};
+// A longer wait counts as this, so that one pause of a thread does not look like a slow disk.
+constexpr std::chrono::nanoseconds kCountedWaitMax = std::chrono::milliseconds(1);
+constexpr int64_t kLookupsAveraged = 256;
+// It costs about this much to hand a lookup to another thread.
+constexpr std::chrono::nanoseconds kSlowAverage = std::chrono::microseconds(10);
+// Data in the layers causes no lookups that could lower the average.
+constexpr std::chrono::seconds kWaitRemembered{2};
+constexpr size_t kLargeValueBytes = 1 << 20;
+
+uint64_t blocks_loaded_by_thread() { return rocksdb::get_perf_context()->block_read_count; }
+
+}  // namespace
+
+DiskWaits::Watch::Watch(DiskWaits& waits, Family family, size_t lookups)
+    : waits_(waits), family_(family), lookups_(lookups), blocks_(blocks_loaded_by_thread()) {}
+
+DiskWaits::Watch::~Watch() {
+  const Clock::time_point now = Clock::now();
+  const uint64_t blocks = blocks_loaded_by_thread() - blocks_;
+  const size_t lookups = std::max<size_t>(lookups_, 1);
+  for (size_t i = 0; i < lookups; ++i)
+    waits_.note(family_, (blocks + lookups - 1) / lookups, (now - began_) / lookups, now);
+}
+
+void DiskWaits::note(Family family, uint64_t blocks, Clock::duration time, Clock::time_point now) {
+  OfFamily& own = families_[static_cast<size_t>(family)];
+  const bool has_waited = blocks > 0 && time >= kBlockFromDisk * static_cast<int64_t>(blocks);
+  const int64_t sum = own.sum.load(std::memory_order_relaxed);
+  if (!has_waited && sum < kLookupsAveraged) return;
+  const int64_t wait = has_waited ? std::min<std::chrono::nanoseconds>(time, kCountedWaitMax).count() : 0;
+  own.sum.store(sum - sum / kLookupsAveraged + wait, std::memory_order_relaxed);
+  if (has_waited) own.last_wait.store(now, std::memory_order_relaxed);
+}
+
+void DiskWaits::note_value(size_t bytes) {
+  if (bytes >= kLargeValueBytes) last_large_value_.store(Clock::now(), std::memory_order_relaxed);
+}
+
+bool DiskWaits::wants_many_readers() const {
+  return (is_slow(Family::kData) || is_slow(Family::kParts)) &&
+         Clock::now() - last_large_value_.load(std::memory_order_relaxed) >= kWaitRemembered;
+}
+
+bool DiskWaits::is_slow_on_average(Family family) const {
+  return families_[static_cast<size_t>(family)].sum.load(std::memory_order_relaxed) >=
+         kSlowAverage.count() * kLookupsAveraged;
+}
+
+bool DiskWaits::is_slow(Family family, Clock::time_point now) const {
+  return is_slow_on_average(family) &&
+         now - families_[static_cast<size_t>(family)].last_wait.load(std::memory_order_relaxed) < kWaitRemembered;
+}
+
+}  // namespace flux::engine
