@@ -19,3 +19,9 @@ void check_failed(const char* file, int line, const char* expression, const std:
 }
 
 }  // namespace flux
+
+// If a program has only thread-local variables that begin as zero, mold 1.10 may let its read-only segment start on a
+// page that is not mapped, and the program cannot be loaded. This variable has another value.
+namespace {
+[[gnu::used, gnu::retain]] thread_local char nonzero_thread_local = 1;
+}  // namespace
