@@ -2,6 +2,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <array>
 #include <bit>
 
 #include "base/text.h"
@@ -11,8 +12,8 @@
 namespace flux::commands {
 namespace {
 
-// The product of both sizes. It bounds the memory, and the time for which the worker does nothing else.
-constexpr size_t kLcsCellsMax = 4096 * 4096;
+// The product of both sizes, which Redis bounds likewise. A cell takes one or two bits of memory.
+constexpr size_t kLcsCellsMax = size_t{1} << 27;
 
 // Has the size of a formatter's `extra`.
 struct LcsOptions {
@@ -29,19 +30,51 @@ struct CommonRun {
   size_t size = 0;
 };
 
-// Returns the last run first. Of several longest subsequences it finds the one that Redis finds.
-std::vector<CommonRun> common_runs(std::string_view first, std::string_view second) {
-  std::vector<uint16_t> lengths(first.size() * second.size());
-  // The length of the subsequence for prefixes of these sizes.
-  const auto length = [&](size_t i, size_t j) {
-    return i == 0 || j == 0 ? 0 : lengths[(i - 1) * second.size() + j - 1];
-  };
-  for (size_t i = 0; i < first.size(); ++i) {
-    for (size_t j = 0; j < second.size(); ++j) {
-      const int longest = first[i] == second[j] ? length(i, j) + 1 : std::max(length(i, j + 1), length(i + 1, j));
-      lengths[i * second.size() + j] = static_cast<uint16_t>(longest);
+// Tells for two prefixes whether their subsequence needs the last byte of the second. The table of lengths is computed
+// as differences, 64 cells at a time (Hyyrö, "Bit-parallel LCS-length computation revisited", 2004).
+class LengthSteps {
+ public:
+  LengthSteps(std::string_view first, std::string_view second) : has_rows_of_first_(first.size() <= second.size()) {
+    const std::string_view rows = has_rows_of_first_ ? first : second, columns = has_rows_of_first_ ? second : first;
+    if (rows.empty()) return;
+    words_ = (columns.size() + 63) / 64;
+    std::array<std::vector<uint64_t>, 256> columns_with;  // each byte that a row has
+    for (const char byte : rows) columns_with[static_cast<uint8_t>(byte)].resize(words_);
+    for (size_t column = 0; column < columns.size(); ++column) {
+      std::vector<uint64_t>& bits = columns_with[static_cast<uint8_t>(columns[column])];
+      if (!bits.empty()) bits[column / 64] |= uint64_t{1} << column % 64;
+    }
+    steps_.reserve(rows.size() * words_);
+    std::vector<uint64_t> level(words_, UINT64_MAX);  // the columns at which the length does not grow
+    for (const char byte : rows) {
+      const std::vector<uint64_t>& matches = columns_with[static_cast<uint8_t>(byte)];
+      uint64_t carry = 0;
+      for (size_t word = 0; word < words_; ++word) {
+        const uint64_t before = level[word], matched = before & matches[word], sum = before + matched + carry;
+        const uint64_t carries = matched | (before & ~sum);  // the columns that are longer than in the row before
+        level[word] = sum | (before & ~matched);
+        steps_.push_back(has_rows_of_first_ ? ~level[word] : carries);
+        carry = carries >> 63;
+      }
     }
   }
+
+  // REQUIRES: neither prefix is empty.
+  bool needs_last_of_second(size_t first_size, size_t second_size) const {
+    const size_t row = (has_rows_of_first_ ? first_size : second_size) - 1;
+    const size_t column = (has_rows_of_first_ ? second_size : first_size) - 1;
+    return (steps_[row * words_ + column / 64] >> column % 64 & 1) != 0;
+  }
+
+ private:
+  const bool has_rows_of_first_;  // the shorter string has the rows, so that few bits of a word are wasted
+  size_t words_ = 0;              // of a row
+  std::vector<uint64_t> steps_;
+};
+
+// Returns the last run first. Of several longest subsequences it finds the one that Redis finds.
+std::vector<CommonRun> common_runs(std::string_view first, std::string_view second) {
+  const LengthSteps steps(first, second);
   std::vector<CommonRun> runs;
   for (size_t i = first.size(), j = second.size(); i > 0 && j > 0;) {
     size_t size = 0;
@@ -49,7 +82,7 @@ std::vector<CommonRun> common_runs(std::string_view first, std::string_view seco
     if (size > 0) {
       runs.push_back({.in_first = i, .in_second = j, .size = size});
     } else {
-      --(length(i - 1, j) > length(i, j - 1) ? i : j);
+      --(steps.needs_last_of_second(i, j) ? i : j);
     }
   }
   return runs;

@@ -46,7 +46,7 @@ def test_an_error_that_redis_would_not_raise_discards_the_program():
              "redis.pcall('flushall')", "redis.call('flushdb') redis.call('set', 'a', 1) redis.pcall('flushall')",
              "redis.pcall('co' .. 'py', KEYS[1], '{a}c', 'db', 1)",
              "redis.pcall('get', '{a}' .. string.rep('k', 70000))",
-             "redis.call('set', '{a}s', string.rep('s', 5000)) redis.pcall('lcs', '{a}s', '{a}s')"]
+             "redis.call('set', '{a}s', string.rep('s', 12000)) redis.pcall('lcs', '{a}s', '{a}s')"]
     transactions = [[("HSET", "{a}h", "n" * 70000, 1)],
                     [("SETBIT", "{a}s", 2**31 + 8, 1), ("BITOP", "NOT", "{a}n", "{a}s")]]
     with doors("--groups", "2") as (_, *servers):

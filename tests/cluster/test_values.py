@@ -1,5 +1,6 @@
 """Goal: fields that expire, large strings and SORT work with feeds, archives, groups, rights and migrations."""
 import json
+import random
 import re
 import socket
 import time
@@ -11,6 +12,7 @@ from gateway import Gateway
 from test_as_of import as_of, begin_feed, connect
 from test_cdc import Consumer, Sqlite, as_bytes, has_all_keys
 from test_grpc import Stub, kv, migration
+from test_programs import RedisServer
 from test_queues import Client
 from test_type_doors import post
 from test_type_feeds import changes
@@ -261,3 +263,15 @@ def test_a_month_of_daily_bitmaps_is_combined():
         for day in range(31):
             client.setbit(f"day{day}", 80_000_000 + day, 1)
         assert client.bitop("OR", "month", *(f"day{day}" for day in range(31))) and client.bitcount("month") == 31
+
+
+def test_lcs_finds_the_matches_of_redis_also_in_long_strings():
+    chance = random.Random(1)
+    sizes = [(chance.randrange(200), chance.randrange(200)) for _ in range(300)]
+    with RedisServer() as peer, Cluster(1) as cluster:
+        clients = [redis.Redis(port=port) for port in (cluster.nodes[0].resp, peer.port)]
+        for pair in [*sizes, (10_000, 10_000), (3, 1_000_000), (1_000_000, 3)]:
+            letters = chance.choice([b"ab", b"acgt", bytes(range(256))])
+            texts = {key: bytes(chance.choices(letters, k=size)) for key, size in zip("ab", pair)}
+            ours, theirs = (each.mset(texts) and each.execute_command("LCS", "a", "b", "IDX") for each in clients)
+            assert ours == theirs, pair
