@@ -10,6 +10,7 @@ import redis
 from cluster import ROOT, Cluster
 
 KEYS = 40
+FIRST_KEYS = 16  # from their reads a node learns that the disk is slow
 READ_MICROS, READS = 16, 32  # places in the dials of bench/slow_disk.cc
 NOISE = random.Random(1).randbytes(1 << 16)
 TEXTS = [NOISE[at:at + 100] for at in range(0, 20_000, 100)]
@@ -20,6 +21,9 @@ FILLS = {"string": ("SET", NOISE[:5_000]),
          "set": ("SADD", *TEXTS),
          "sorted set": ("ZADD", *(word for pair in enumerate(TEXTS) for word in pair)),
          "stream": ("XADD", "1-1", "f", NOISE[:10_000])}
+# The keys that a script declares are fetched before it runs, if they have at most 32 KiB.
+FILLS_FOR_SCRIPTS = {**FILLS, "bitmap": ("SETRANGE", 0, NOISE[:24_000]),
+                     "sorted set": ("ZADD", *(word for pair in enumerate(TEXTS[:100]) for word in pair))}
 USES = [("string", "GET"), ("string", "SET", "v"), ("string", "EXPIRE", 1000), ("string", "GETDEL"),
         ("bitmap", "GETBIT", 100_000), ("bitmap", "SETBIT", 100_000, 1), ("bitmap", "BITCOUNT"),
         ("hash", "HGET", 7), ("hash", "HSET", 7, "v"), ("hash", "HGETALL"), ("hash", "DEL"),
@@ -50,10 +54,11 @@ def test_no_loop_reads_the_data_of_requests():
     cases = [(use, in_script) for use in USES for in_script in (False, True)]
     with Cluster(3, "rocksdb", ["--election-timeout", "3s"]) as cluster:
         client = redis.Redis(port=cluster.leader().resp)
-        for number, ((kind, *_), _) in enumerate(cases):
+        for number, ((kind, *_), in_script) in enumerate(cases):
+            command, *rest = (FILLS_FOR_SCRIPTS if in_script else FILLS)[kind]
             pipeline = client.pipeline(False)
-            for key in range(KEYS):
-                pipeline.execute_command(FILLS[kind][0], f"{number}:{key}", *FILLS[kind][1:])
+            for key in range(FIRST_KEYS + KEYS):
+                pipeline.execute_command(command, f"{number}:{key}", *rest)
             pipeline.execute()
         cluster.wait_converged()
         for node in cluster.nodes:
@@ -68,11 +73,13 @@ def test_no_loop_reads_the_data_of_requests():
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             for number, ((_, command, *rest), in_script) in enumerate(cases):
                 words = [("EVAL", SCRIPT, 1, key, command, *rest) if in_script else (command, key, *rest)
-                         for key in (f"{number}:{each}" for each in range(KEYS))]
+                         for key in (f"{number}:{each}" for each in range(FIRST_KEYS + KEYS))]
+                list(pool.map(lambda each: client.execute_command(*each), words[:FIRST_KEYS]))
+                cluster.wait_converged()
                 before = counts(cluster)
-                list(pool.map(lambda each: client.execute_command(*each), words))
+                list(pool.map(lambda each: client.execute_command(*each), words[FIRST_KEYS:]))
+                cluster.wait_converged()
                 counted[command, in_script] = [now - then for now, then in zip(counts(cluster), before)]
-        # A node learns from its first reads that the disk is slow.
         assert all(on_loops <= KEYS // 2 for _, on_loops in counted.values()), counted
         assert sum(reads for reads, _ in counted.values()) >= KEYS * len(cases), counted
         assert sum(on_loops for _, on_loops in counted.values()) <= KEYS * len(cases) // 10, counted

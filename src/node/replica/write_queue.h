@@ -44,8 +44,8 @@ class WriteQueue {
   uint64_t next_write_number() const { return gathered_.front().waiters.front().number; }
   uint64_t last_number_of_next_entry() const { return gathered_.front().waiters.back().number; }
   bool is_next_entry_full() const {
-    return next_entry_bytes() >= entry_bytes_target_ || gathered_.front().is_closed ||
-           (gathered_.size() > 1 && gathered_.front().work_bytes > 0);
+    return next_entry_bytes() >= entry_bytes_target_ ||
+           (gathered_.size() > 1 && (gathered_.front().work_bytes > 0 || gathered_.front().is_closed));
   }
   // The bytes that the oldest entry may add by copies.
   size_t next_entry_copies() const { return gathered_.front().copies ? gathered_.front().work_bytes : 0; }
