@@ -202,7 +202,8 @@ Result<Evaluation> Speculation::evaluate(const api::DecodedRequest& request, con
   const Status status = run_next(request, reply);
   executor_.set_evaluator(nullptr);
   if (status.ok() && writes_.empty()) return Evaluation::without_effects(std::move(reply), request.origin);
-  const bool logs_results = state_.cluster_version() < kVersion3 || api::value_bytes_of(reply) <= kLoggedResultBytesMax;
+  const bool logs_results =
+      state_.cluster_version() < kVersion3 || (request.origin && api::value_bytes_of(reply) <= kLoggedResultBytesMax);
   const api::WriteReply none;
   Result<Evaluation> evaluation = status.ok() ? make_program(request, logs_results ? reply : none) : status;
   if (!evaluation.ok() || has_flushed_) is_exact_ = false;

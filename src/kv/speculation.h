@@ -24,7 +24,7 @@ inline constexpr size_t kLoggedResultBytesMax = 8_MiB;
 struct Evaluation {
   std::string program;  // the encoded request that takes its place in the log
   // Set if nothing was changed. The program then has neither results nor an origin: its commit only shows that the
-  // leader had the newest state. Also set if the results are too large for the log.
+  // leader had the newest state. Also set if the log lacks the results: they are too large, or no other node waits.
   std::optional<api::WriteReply> reply;
   bool has_effects = false;
   // The program is right only if no key has changed: the script has listed keys, or read more than can have guards.
