@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "base/crc32c.h"
+#include "base/testing/expect_probe.h"
 #include "kv/txn_step.h"
 #include "lua/interpreter.h"
 #include "scenario_shards.h"
@@ -484,6 +485,63 @@ TEST_F(Transactions, a_script_that_may_use_any_key_keeps_its_place_in_a_pipeline
   stalled.clear();
   ASSERT_TRUE(outcome(last).ok());
   EXPECT_EQ(value(b), "wsw");
+}
+
+TEST_F(Transactions, scripts_that_follow_links_lose_no_write_that_comes_between_a_peek_and_its_lock) {
+  const testing::ExpectProbe ahead("a batch runs ahead of its Locks");
+  const testing::ExpectProbe changed("a key has changed between its peek and its Lock");
+  std::vector<std::string> counters;
+  for (uint64_t i = 0; i < 6; ++i) {
+    counters.push_back(key_in(GroupId(i % 3 + 1), fmt::format("counter{}", i)));
+    ASSERT_TRUE(nodes.write(0, {api::Put{.key = fmt::format("link{}", i), .value = counters.back()}}).status.ok());
+  }
+  Rng rng(7);
+  std::vector<int> expected(counters.size());
+  nodes.send_all(900, 6, [&](size_t number) {
+    const size_t chosen = rng.below(counters.size());
+    ++expected[chosen];
+    const std::string text = fmt::format("redis.call('incr', redis.call('get', 'link{}'))", chosen);
+    const std::string bytes = write_fields(server::ScriptRequest{.sha = lua::sha1_hex(text), .text = text});
+    const std::vector<api::Command> script = {api::declared(a), api::declared(b), api::declared(c),
+                                              api::Script{.key = a, .bytes = bytes}};
+    const auto pending = number % 8 == 0
+                             ? nodes.begin_request(number % 3, {.commands = script, .branches = {.compares = 3}})
+                             : add(number % 3, {counters[chosen]});
+    return [pending] {
+      EXPECT_TRUE(!pending->has_value() || (*pending)->status.ok()) << (*pending)->status.to_string();
+      return pending->has_value();
+    };
+  });
+  for (size_t i = 0; i < counters.size(); ++i) EXPECT_EQ(value(counters[i]), std::to_string(expected[i]));
+  expect_nothing_left();
+}
+
+TEST_F(Transactions, a_batch_with_other_keys_does_not_wait_for_the_one_before) {
+  const testing::ExpectProbe reached("batches with different keys overlap");
+  std::string first = a, second = key_in(kOne, "second");
+  for (int i = 0; crc32c(first) > crc32c(c); ++i) first = key_in(kOne, fmt::format("a{}", i));
+  for (int i = 0; crc32c(second) > crc32c(b); ++i) second = key_in(kOne, fmt::format("second{}", i));
+  stalled = {kThree};
+  const auto waiting = add(0, {first, c});
+  nodes.pass(Millis(10));
+  const auto other = add(0, {second, b});
+  nodes.pass(Millis(50));
+  EXPECT_TRUE(other->has_value() && !waiting->has_value());
+  stalled.clear();
+  EXPECT_TRUE(outcome(waiting).ok() && outcome(other).ok());
+}
+
+TEST_F(Transactions, a_script_that_needs_each_result_finds_its_keys_in_few_runs) {
+  const testing::ExpectProbe reached("a void run guesses a result");
+  for (int i = 1; i <= 200; ++i)
+    ASSERT_TRUE(nodes.write(0, {api::Put{.key = fmt::format("item:{}", i), .value = "2"}}).status.ok());
+  const Index before = machine(kTwo).applied().index;
+  const std::string script = fmt::format(
+      "local sum = 0 for i = 1, 200 do sum = sum + redis.call('get', 'item:' .. i) end redis.call('set', '{}', sum)",
+      b);
+  ASSERT_TRUE(outcome(eval(0, script, a)).ok());
+  EXPECT_EQ(value(b), "400");
+  EXPECT_LT(machine(kTwo).applied().index - before, 20);
 }
 
 TEST_F(Transactions, T03_a_leader_is_pushed_for_a_newer_term) {

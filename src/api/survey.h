@@ -163,12 +163,13 @@ struct LongestTurn {
   static void fields(auto& self, auto& io) { io(self.millis, self.activity); }
 };
 
-// A node's trouble with its peers. Since cluster version 4.
-struct PeerTrouble {
+// The troubles that a node reports since cluster version 4.
+struct NodeTrouble {
   std::string foreign = {};           // see node/foreign_peers.h
   std::set<NodeId> unreachable = {};  // the nodes to which it cannot open its link
-  bool empty() const { return foreign.empty() && unreachable.empty(); }
-  static void fields(auto& self, auto& io) { io(self.foreign, self.unreachable); }
+  PrefixCounts crossing = {};         // see GroupTransactions
+  bool empty() const { return foreign.empty() && unreachable.empty() && crossing.empty(); }
+  static void fields(auto& self, auto& io) { io(self.foreign, self.unreachable, self.crossing); }
 };
 
 struct NodeReport {
@@ -198,7 +199,7 @@ struct NodeReport {
   std::optional<LongestTurn> longest_turn = {};  // likewise
   bool lacks_workers = false;                    // likewise: they are busy, and the node has cores to spare
   std::optional<NodeDetails> details = {};       // likewise
-  PeerTrouble peers = {};
+  NodeTrouble trouble = {};
   static void fields(auto& self, auto& io) {
     bool has_turn = self.longest_turn.has_value(), has_details = self.details.has_value();
     io(self.release, self.version_max, self.uptime_seconds, self.memory_bytes, self.memory_max_bytes,
@@ -208,7 +209,7 @@ struct NodeReport {
        self.exposure, self.closed, self.halted, self.led, self.lags, self.samples, self.loads, self.slow, self.locks);
     flagged_field(has_turn, self.longest_turn, io);
     flagged_field(has_details, self.details, io);
-    io(appended(self.peers));
+    io(appended(self.trouble));
   }
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -30,12 +31,16 @@ struct ShownLock {
   }
 };
 
+// Requests over groups, by the prefix that their keys share.
+using PrefixCounts = std::map<std::string, uint64_t>;
+
 struct GroupTransactions {
   TxnCounts counts;
   uint64_t waiting = 0;  // requests in its coordinator
   uint64_t locks = 0;    // batches that hold one in the group
   uint64_t decisions = 0;
   std::vector<ShownLock> oldest;  // up to 100 locks, the oldest first
+  PrefixCounts crossing = {};     // of the last one to two minutes
 };
 
 }  // namespace flux::api

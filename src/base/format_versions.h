@@ -102,6 +102,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kSealedFile, 4, 4, kVersion4},           // a pinned identity
     {Numbering::kOperation, 42, 43, kVersion4},          // link of a chain, fragment of a load
     {Numbering::kControllerCommand, 55, 55, kVersion4},  // recover behind groups
+    {Numbering::kTxnEffect, 8, 10, kVersion4},           // patches
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

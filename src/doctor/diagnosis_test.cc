@@ -75,7 +75,7 @@ TEST_F(DiagnosisTest, the_summary_and_the_check_before_a_stop_count_only_voters_
       [this] { report(3).is_over_memory = true; },
       [this] { report(3).halted[GroupId(1)] = "damage"; },
       [this] { report(1).lags[NodeId(3)].micros = 9'000'000; },
-      [this] { report(3).peers.unreachable = {NodeId(2)}; },
+      [this] { report(3).trouble.unreachable = {NodeId(2)}; },
   };
   for (const auto& ailment : ailments) {
     found(3);

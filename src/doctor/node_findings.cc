@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "api/key_text.h"
 #include "base/progress.h"
 #include "doctor/quorum.h"
 #include "doctor/rules.h"
@@ -91,11 +92,11 @@ void find_in_certificate(const Facts& facts, const std::string& name, WallMillis
 }
 
 void find_in_settings(const std::string& name, const api::NodeReport& report, Findings& findings) {
-  if (!report.peers.foreign.empty()) {
+  if (!report.trouble.foreign.empty()) {
     findings.push_back({.kind = "other_cluster",
                         .severity = Severity::kWarning,
                         .title = fmt::format("The settings of {} name a node of another cluster", name),
-                        .cause = fmt::format("The node says: {}.", report.peers.foreign),
+                        .cause = fmt::format("The node says: {}.", report.trouble.foreign),
                         .command = "fluxctl node list"});
   }
   if (!report.exposure.empty()) {
@@ -157,6 +158,33 @@ void find_old_locks(const api::NodeReport& report, Findings& findings) {
        .stops_requests = true});
 }
 
+void find_crossing_prefixes(const Facts& facts, Findings& findings) {
+  constexpr uint64_t kRequestsMin = 1'000;
+  api::PrefixCounts counts;
+  for (const api::NodeAnswer& node : facts.nodes) {
+    if (!node.report) continue;
+    for (const auto& [prefix, count] : node.report->trouble.crossing) counts[prefix] += count;
+  }
+  std::multimap<uint64_t, std::string, std::greater<>> busiest_first;
+  for (const auto& [prefix, count] : counts) {
+    if (count >= kRequestsMin && !prefix.empty()) busiest_first.emplace(count, api::key_text(prefix));
+  }
+  if (busiest_first.empty()) return;
+  std::vector<std::string> quoted;
+  for (const auto& [count, prefix] : busiest_first) quoted.push_back(fmt::format("'{}'", prefix));
+  const auto& [requests, busiest] = *busiest_first.begin();
+  findings.push_back(
+      {.kind = "crossing_prefix",
+       .severity = Severity::kNotice,
+       .title = fmt::format("Requests for the keys that begin with {} keep crossing groups", listed(quoted)),
+       .cause = fmt::format("About {} requests for '{}' have locked keys in several groups in the last two minutes, "
+                            "which takes several times as long as a request in one group. If one group can bear these "
+                            "keys, give them a hashtag in the application, as in '{{{}}}{}'. That changes their names, "
+                            "so let a queue run empty first.",
+                            requests, busiest, busiest.substr(0, busiest.size() - 1), busiest.back()),
+       .command = "fluxctl txn list"});
+}
+
 void find_long_turn(const std::string& name, const api::NodeReport& report, Findings& findings) {
   if (!report.longest_turn || Millis(report.longest_turn->millis) < kLongTurn) return;
   findings.push_back(
@@ -187,7 +215,7 @@ void find_lag(const Facts& facts, const api::NodeAnswer& node, Findings& finding
 void find_broken_links(const Facts& facts, const api::NodeAnswer& node, const api::NodeReport& report,
                        Findings& findings) {
   std::vector<NodeId> others;
-  for (const NodeId other : report.peers.unreachable) {
+  for (const NodeId other : report.trouble.unreachable) {
     if (facts.answers(other)) others.push_back(other);
   }
   if (others.empty()) return;
@@ -273,6 +301,7 @@ void find_in_nodes(const Facts& facts, Findings& findings) {
     find_in_settings(node.name, report, findings);
     if (report.details) find_in_details(node.name, *report.details, findings);
   }
+  find_crossing_prefixes(facts, findings);
 }
 
 }  // namespace flux::doctor

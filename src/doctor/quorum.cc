@@ -94,7 +94,7 @@ bool Quorum::lacks_memory(NodeId node) const {
 bool Quorum::are_parted(NodeId one, NodeId other) const {
   const auto misses = [this](NodeId from, NodeId to) {
     const api::NodeAnswer* const answer = answer_of(from);
-    return answer != nullptr && answer->report && answer->report->peers.unreachable.contains(to);
+    return answer != nullptr && answer->report && answer->report->trouble.unreachable.contains(to);
   };
   return misses(one, other) || misses(other, one);
 }

@@ -102,7 +102,8 @@ Status BatchData::add(const Fetched& fetched) {
     const Known known{.lacks_value = each.lacks_value, .erased = each.erased};
     bytes_ += key.size();
     if (each.record) FLUX_RETURN_IF_ERROR(add_record(key, *each.record, known));
-    keys_.try_emplace(key, known).first->second.erased = each.erased;
+    Version& erased = keys_.try_emplace(key, known).first->second.erased;
+    erased = std::max(erased, each.erased);  // answers may pass each other
   }
   for (const Fetched::Span& span : fetched.spans) {
     (span.is_of_parts ? parts_ : records_).known.add(span.range);
@@ -160,6 +161,17 @@ const std::vector<std::string>* BatchData::need_holders(const std::string& claim
 Version BatchData::erased_through(std::string_view key) const {
   const auto found = keys_.find(absl::string_view(key.data(), key.size()));
   return found != keys_.end() ? found->second.erased : Version(UINT64_MAX);
+}
+
+std::string_view BatchData::fetched_value(std::string_view key) const {
+  const auto found = records_.items.find(key);
+  if (found == records_.items.end()) return {};
+  return read_record(found->second).value().value;  // add_record() has read it
+}
+
+std::string_view BatchData::fetched_part(std::string_view part_key) const {
+  const auto found = parts_.items.find(part_key);
+  return found != parts_.items.end() ? found->second : std::string_view();
 }
 
 BatchData::Collections::const_iterator BatchData::collection_of(std::string_view part_key) const {

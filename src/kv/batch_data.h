@@ -42,6 +42,10 @@ class BatchData final : public engine::Snapshot {
   // See Fetched::Key::erased.
   Version erased_through(std::string_view key) const;
 
+  // The value of a record, and a part. These note no miss, and are empty for what has not been fetched.
+  std::string_view fetched_value(std::string_view key) const;
+  std::string_view fetched_part(std::string_view part_key) const;
+
   // --- Unique fields ---
   // The indexes with unique fields that any group has reported.
   const api::IndexDefinitions& unique_indexes() const { return unique_indexes_; }

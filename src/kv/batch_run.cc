@@ -213,13 +213,23 @@ Status BatchRun::run_command(const api::Command& command, api::CommandResult& re
   }
   executor_.set_keyspace(keyspaces_.present(), keyspaces_.of_key(1));
   Status status = executor_.apply_command(command, version_, result);
-  if (data_.miss_count() != misses && !status.ok()) {
+  const bool has_missed = data_.miss_count() != misses;
+  if (!has_missed) FLUX_RETURN_IF_ERROR(status);
+  if (!status.ok())
     result = {.code = status.code(), .value = status.message()};  // the run goes on, to find more misses
-    return {};
-  }
-  FLUX_RETURN_IF_ERROR(status);
+  if (guesses_ && !scope.keys().empty()) learn_or_guess(command, has_missed, result);
   if (result.code == ErrorCode::kTooLarge) return nothing_written(result.code, result.value);
   return check_limits(result);
+}
+
+void BatchRun::learn_or_guess(const api::Command& command, bool has_missed, api::CommandResult& result) {
+  if (data_.miss_count() == 0) return guesses_->learn(command, result);
+  // An error may come from an earlier command, which has missed and so changed nothing.
+  if (!has_missed && result.code == ErrorCode::kOk) return;
+  if (const api::CommandResult* const guessed = guesses_->guess(command)) {
+    FLUX_PROBE("a void run guesses a result");
+    result = *guessed;
+  }
 }
 
 bool BatchRun::need_key(const std::string& encoded_key, bool needs_value) {

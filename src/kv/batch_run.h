@@ -12,6 +12,7 @@
 
 #include "api/command_scope.h"
 #include "kv/batch_data.h"
+#include "kv/guesses.h"
 #include "kv/speculation.h"
 
 namespace flux::kv {
@@ -42,6 +43,10 @@ class BatchRun final : private Evaluator, private ScriptRun, private ChangeSink 
   Result<api::WriteReply> run(const api::DecodedRequest& request, const ScriptEnvironment& environment, uint64_t seed,
                               uint64_t client = 0);
 
+  // From now on, commands that miss their data get guessed results.
+  void begin_guessing() { guesses_.emplace(); }
+  bool has_guessed() const { return guesses_ && guesses_->has_guessed(); }
+
   // The effects of all requests so far, in order.
   std::vector<Effect>& effects() { return effects_; }
   size_t effect_bytes() const { return effect_bytes_; }
@@ -55,6 +60,7 @@ class BatchRun final : private Evaluator, private ScriptRun, private ChangeSink 
   // Ends the request if the key is among those.
   bool is_spoiled(const std::string& encoded_key);
   Status run_one(const api::DecodedRequest& request, api::WriteReply& reply);
+  void learn_or_guess(const api::Command& command, bool has_missed, api::CommandResult& result);
   Status check_fed_bytes(std::span<const Effect> effects);
   bool has_missed_change(const api::DecodedRequest& request);
   Status clear(const api::CommandScope& range, api::CommandResult& result);
@@ -103,6 +109,7 @@ class BatchRun final : private Evaluator, private ScriptRun, private ChangeSink 
   std::map<std::string, std::set<std::string>> claimants_;  // by claim: the keys that the batch has given its value
   std::set<std::string> spoiled_;                           // see drop_effects()
   bool has_spoiled_range_ = false;
+  std::optional<Guesses> guesses_;
 
   // The state of the request that runs.
   api::KeyspaceCursor keyspaces_{{}};

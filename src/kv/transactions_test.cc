@@ -4,6 +4,7 @@
 
 #include "base/testing/expect_probe.h"
 #include "kv/batch_run.h"
+#include "kv/patched_effects.h"
 #include "kv/prepared_effects.h"
 #include "kv/testing/shard_group.h"
 
@@ -146,6 +147,85 @@ TEST_F(Steps, a_group_of_version_2_proposes_nothing_of_a_prepare) {
   EXPECT_EQ(code_of(Prepare{}), ErrorCode::kOk);
   EXPECT_EQ(code_of(Finish{.effects = marker}), ErrorCode::kOk);
   EXPECT_EQ(code_of(Prepare{.effects = marker}), ErrorCode::kCorruption);
+}
+
+class PatchedSteps : public Steps {
+ protected:
+  PatchedSteps() {
+    group.did(SetVersion{kVersion3});
+    group.did(SetVersion{kVersion4});
+    group.set("a", old_value);
+  }
+  // The effects of a run on the old value, in which "a" gets these values. An absent one erases it.
+  std::vector<Effect> patched(Version version, const std::vector<std::optional<std::string>>& values) {
+    BatchData data;
+    std::string record;
+    append_record(record, {.version = Version(1), .value = old_value});
+    const std::string key = encoded("a");
+    EXPECT_TRUE(data.add({.keys = {{key, record}}}).ok());
+    std::vector<Effect> effects;
+    for (const std::optional<std::string>& value : values) {
+      effects.push_back(value ? read_effects(sets("a", *value, version))->front()
+                              : Effect{.kind = Effect::Kind::kEraseHead, .version = version, .key = key});
+      effects.back().cause = api::ChangeCause::kAppend;
+    }
+    use_patches(effects, data);
+    return effects;
+  }
+  static std::string bytes_of(const std::vector<Effect>& effects) {
+    std::string bytes;
+    for (const Effect& effect : effects) append_fields(bytes, effect);
+    return bytes;
+  }
+
+  const std::string old_value = std::string(1'000, 'o');
+};
+
+TEST_F(PatchedSteps, give_the_last_value_of_any_series) {
+  const flux::testing::ExpectProbe reached("a transaction sets a value aside for its patch");
+  const std::optional<std::string> choices[] = {
+      std::nullopt, "", "short", old_value, "new " + old_value, old_value + " new", std::string(1'000, 'n')};
+  Rng rng(1);
+  for (uint64_t number = 1; number <= 1'000; ++number) {
+    ASSERT_TRUE(group.set("a", old_value));
+    std::vector<std::optional<std::string>> values(1 + rng.below(6));
+    for (auto& value : values) value = choices[rng.below(std::size(choices))];
+    const Version locked = lock(batch(number), "a");
+    ASSERT_TRUE(finish(batch(number), locked, locked + 1, bytes_of(patched(locked + 1, values))));
+    ASSERT_EQ(group.get("a"), values.back().value_or("(none)")) << number;
+  }
+  EXPECT_LT(bytes_of(patched(Version(1), {"", "", old_value + "1", old_value + "12"})).size(), 200);
+}
+
+TEST_F(PatchedSteps, do_nothing_if_a_recovery_has_lost_the_lock_of_their_key) {
+  const Version locked = lock(batch(1), "b");
+  const std::string effects = sets("b", "new", locked + 1) + bytes_of(patched(locked + 1, {old_value + "1"}));
+  EXPECT_EQ(step(Finish{batch(1), locked, {.last = locked + 1}, effects}).code, ErrorCode::kDataLoss);
+  EXPECT_EQ(group.get("a") + group.get("b"), old_value + "(none)");
+  EXPECT_TRUE(group.machine().locks().empty());
+}
+
+TEST_F(Steps, a_group_of_version_3_proposes_no_patch) {
+  group.did(SetVersion{kVersion3});
+  const std::string patch = write_fields(Effect{.kind = Effect::Kind::kPatchPart});
+  for (const Step& each : {Step(Finish{.effects = patch}), Step(Prepare{.effects = patch})})
+    EXPECT_EQ(group.machine().check_proposal(*encode_step(each)).code(), ErrorCode::kPrecondition);
+}
+
+TEST(Guesses, come_from_the_most_similar_command_and_run_out) {
+  const auto get = [](std::string_view key) { return api::Command(api::Look{.key = key}); };
+  Guesses guesses;
+  EXPECT_EQ(guesses.guess(get("user:1:age")), nullptr);
+  guesses.learn(get("user:1:age"), {.value = "40"});
+  guesses.learn(get("user:1:name"), {.value = "Ann"});
+  EXPECT_EQ(guesses.guess(api::Increment{.key = "user:2:age"}), nullptr);
+  EXPECT_EQ(guesses.guess(get("user:2:age"))->value, "40");
+  EXPECT_EQ(guesses.guess(get("user:2:name"))->value, "Ann");
+  size_t repeated = 0, others = 0;
+  while (guesses.guess(get("link")) != nullptr) ++repeated;
+  while (guesses.guess(get(std::to_string(others))) != nullptr) ++others;
+  EXPECT_EQ(repeated, 4);
+  EXPECT_EQ(2 + repeated + others, 16);
 }
 
 TEST(ShareWriter, keeps_a_flush_in_the_share_at_its_place) {

@@ -11,6 +11,7 @@
 #include "base/portion.h"
 #include "base/probe.h"
 #include "kv/collection_format.h"
+#include "kv/patched_effects.h"
 #include "kv/prepared_effects.h"
 
 namespace flux::kv {
@@ -44,18 +45,22 @@ bool append_for_fetch(std::string& out, Record record, bool needs_value) {
   return is_left_out;
 }
 
+Status check_kinds(std::span<const Effect> effects, ClusterVersion present) {
+  if (effects.empty()) return {};
+  const Effect::Kind newest = std::ranges::max_element(effects, {}, &Effect::kind)->kind;
+  return check_version_reached(version_of(Numbering::kTxnEffect, newest), present);
+}
+
 Status check_effects(std::string_view bytes, const CommitTime& time, ClusterVersion present) {
   FLUX_TRY(const std::vector<Effect> effects, read_effects(bytes));
-  if (!effects.empty()) {
-    const Effect::Kind newest = std::ranges::max_element(effects, {}, &Effect::kind)->kind;
-    FLUX_RETURN_IF_ERROR(check_version_reached(version_of(Numbering::kTxnEffect, newest), present));
-  }
+  FLUX_RETURN_IF_ERROR(check_kinds(effects, present));
   if (time.last <= kCommitVersionMax && (effects.empty() || effects.back().version <= time.last)) return {};
   return {ErrorCode::kCorruption, "the versions of a transaction are out of range"};
 }
 
-Status check_prepared(std::string_view bytes) {
+Status check_prepared(std::string_view bytes, ClusterVersion present) {
   FLUX_TRY(const std::vector<Effect> effects, read_effects(bytes));
+  FLUX_RETURN_IF_ERROR(check_kinds(effects, present));
   const auto is_of_one_key = [](const Effect& effect) {
     return effect.kind != Effect::Kind::kClear && effect.kind != Effect::Kind::kPrepared;
   };
@@ -120,7 +125,7 @@ Status check_step(const GroupState& state, const api::TxnStep& command) {
                           return Status();
                         },
                         [&](const Finish& finish) { return check_effects(finish.effects, finish.time, present); },
-                        [](const Prepare& prepare) { return check_prepared(prepare.effects); },
+                        [&](const Prepare& prepare) { return check_prepared(prepare.effects, present); },
                         [](const Reply&) { return invalid_argument("only the coordinator logs a reply"); },
                         [](const auto&) { return Status(); },
                     },
@@ -178,6 +183,7 @@ Result<std::string> TxnParticipant::fetch(const HeldLock& lock, std::span<const 
                                           std::span<const WantedSpan> spans) {
   Fetched fetched{
       .lock_version = lock.version, .version = state_.last_version, .clock = state_.clock(), .newest_age = newest_age_};
+  fetched.abilities.takes_patches = state_.cluster_version() >= kVersion4;
   for (const auto& [keyspace, limits] : state_.feeds.limits()) fetched.feeds.push_back(keyspace);
   FLUX_RETURN_IF_ERROR(fetch_holders(keys, fetched));
   size_t bytes = 0;
@@ -299,14 +305,18 @@ Status TxnParticipant::apply_finish(const Finish& step, api::CommandResult& resu
   if (lock == nullptr) return {};
   result.applied = lock->version == step.lock_version;
   if (!result.applied && step.lock_version != Version()) FLUX_PROBE("a late Lock has locked the keys again");
+  FLUX_TRY(const std::vector<Effect> effects, read_effects(result.applied ? step.effects : std::string_view()));
+  // A recovery may have lost a later Lock of the batch, and the writes before it. Prepares come after all Locks.
+  const bool has_bases = std::ranges::all_of(effects, [&](const Effect& effect) {
+    return !effect.needs_base() || state_.locks.holder_of(effect.key) == lock;
+  });
   state_.locks.remove(step.id);
   state_.draft.erase_raw(Family::kMeta, meta_key(kLockPrefix, step.id));
   state_.next_deadline = std::min(state_.next_deadline, std::exchange(state_.locked_deadline, types::kNever));
   PreparedEffects prepared(state_.draft, step.id);
   if (!result.applied) return prepared.drop_all();
-  FLUX_TRY(const std::vector<Effect> effects, read_effects(step.effects));
   FLUX_TRY(const bool has_all, prepared.has_all(effects));
-  if (!has_all) {
+  if (!has_all || !has_bases) {
     result = {.code = ErrorCode::kDataLoss};
     return prepared.drop_all();
   }
@@ -323,10 +333,14 @@ Status TxnParticipant::apply_finish(const Finish& step, api::CommandResult& resu
     state_.feeds.begin_commit(state_.draft, place, state_.last_version, step.time.clock);
     FLUX_RETURN_IF_ERROR(state_.write_draft());
   }
-  FLUX_RETURN_IF_ERROR(prepared.take_all(effects, [&](const Effect& effect) {
+  PatchReader patches(state_.draft);
+  FLUX_RETURN_IF_ERROR(prepared.take_all(effects, [&](const Effect& effect) -> Status {
     // The pieces leave the engine as their effects enter it.
     if (state_.draft.unwritten_bytes() >= portion(kUnwrittenBytesMax)) FLUX_RETURN_IF_ERROR(state_.write_draft());
-    return apply_effect(effect, place);
+    if (!effect.needs_base()) return apply_effect(effect, place);
+    FLUX_TRY(const std::optional<Effect> whole, patches.make_whole(effect));
+    if (!whole) result.code = ErrorCode::kDataLoss;  // no coordinator makes such a patch
+    return whole ? apply_effect(*whole, place) : Status();
   }));
   return is_fed ? state_.feeds.end_commit(state_.draft, state_.engine) : Status();
 }

@@ -52,8 +52,9 @@ Result<std::vector<Effect>> read_effects(std::string_view bytes) {
     reader(effect);
     const bool is_too_long = effect.key.size() > api::kEncodedKeyBytesMax || effect.name.size() > kPartKeyBytesMax;
     if (effect.version < newest || is_too_long) decoder.fail();
-    if (!decoder.ok() || effect.kind != Effect::Kind::kStore) continue;
+    if (!decoder.ok() || !effect.has_record()) continue;
     FLUX_TRY(const Record record, read_record(effect.value));
+    if (record.is_spread && effect.kind == Effect::Kind::kPatch) decoder.fail();
     if (record.is_spread) FLUX_RETURN_IF_ERROR(read_head(record).status());
   }
   FLUX_RETURN_IF_ERROR(decoder.finish("the effects of a transaction"));

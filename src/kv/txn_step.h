@@ -106,6 +106,12 @@ struct Fetched {
     std::vector<Item> items;
     static void fields(auto& self, auto& io) { io(self.is_of_parts, self.range, self.items); }
   };
+  // Since cluster version 4. The groups of a transaction may have different versions.
+  struct Abilities {
+    bool takes_patches = false;
+    bool empty() const { return !takes_patches; }
+    static void fields(auto& self, auto& io) { io(flags(self.takes_patches)); }
+  };
   Version lock_version;  // of the batch's first Lock in this group
   Version version;       // of the group; the commit version must be later
   WallMillis clock;
@@ -115,9 +121,10 @@ struct Fetched {
   std::vector<Span> spans;
   std::vector<api::IndexDefinition> unique_indexes;
   std::map<std::string, std::vector<std::string>> holders;  // for each wanted claim, the keys that may have its value
+  Abilities abilities = {};
   static void fields(auto& self, auto& io) {
     io(self.lock_version, self.version, self.clock, self.newest_age, self.feeds, self.keys, self.spans,
-       self.unique_indexes, self.holders);
+       self.unique_indexes, self.holders, appended(self.abilities));
   }
 };
 
@@ -130,10 +137,17 @@ struct Effect {
     kEraseHead = 3,  // the key is erased, and another one has taken over its parts
     kPutPart = 4,
     kErasePart = 5,
-    kClear = 6,     // all keys from `key` up to `name` are erased
-    kPrepared = 7,  // stands for the effects of the batch's next Prepare in this group
+    kClear = 6,      // all keys from `key` up to `name` are erased
+    kPrepared = 7,   // stands for the effects of the batch's next Prepare in this group
+    kPatch = 8,      // as kStore, but the record has a patch (patch.h) in place of its value
+    kPatchPart = 9,  // likewise for kPutPart
+    kSetAside = 10,  // as kStore, but the next kPatch of the key applies to the value that this effect replaces
   };
-  friend constexpr Kind last_of(Kind) { return Kind::kPrepared; }
+  friend constexpr Kind last_of(Kind) { return Kind::kSetAside; }
+  bool has_record() const { return kind == Kind::kStore || kind == Kind::kPatch || kind == Kind::kSetAside; }
+  // Whether the effect depends on the bytes that it replaces.
+  bool needs_base() const { return kind == Kind::kPatch || kind == Kind::kPatchPart || kind == Kind::kSetAside; }
+
   Kind kind = Kind::kStore;
   api::ChangeCause cause = api::ChangeCause::kPut;
   Version version;
@@ -187,7 +201,8 @@ struct Reply {
 };
 
 // Removes a lock. Stores the effects first if it has this lock version: a late copy of a Lock may have locked the keys
-// again. An abort has the lock version 0. kDataLoss in the result: a recovery has lost one of its Prepares.
+// again. An abort has the lock version 0. kDataLoss in the result: a recovery has lost a Prepare, or the
+// Lock of a patched key.
 struct Finish {
   BatchId id;
   Version lock_version;

@@ -187,14 +187,16 @@ json::object describe_effect(const kv::Effect& effect) {
   const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(effect.key);
   if (effect.kind == kClear)
     return {{"op", "clear"}, {"start", api::key_text(effect.key)}, {"end", api::key_text(effect.name)}};
-  if (!keyspace || effect.kind == kPutPart || effect.kind == kErasePart) return {};
-  json::object out{{"op", effect.kind == kStore ? "set" : "del"},
+  if (!keyspace || effect.kind == kPutPart || effect.kind == kErasePart || effect.kind == kPatchPart) return {};
+  json::object out{{"op", effect.has_record() ? "set" : "del"},
                    {"keyspace", keyspace->id.value()},
                    {"key", api::key_text(api::decoded_key(effect.key))}};
   const Result<kv::Record> record = kv::read_record(effect.value);
-  if (effect.kind != kStore || !record.ok()) return out;
-  if (record->is_packed_string()) out["value"] = api::key_text(record->value);
-  if (!record->is_packed_string()) out["type"] = api::name_of(record->type);
+  if (!effect.has_record() || !record.ok()) return out;
+  const bool has_value = record->is_packed_string() && effect.kind == kStore;
+  if (has_value) out["value"] = api::key_text(record->value);
+  if (!has_value) out["type"] = api::name_of(record->type);
+  if (record->is_packed_string() && effect.kind == kPatch) out["patch"] = api::key_text(record->value);
   if (record->deadline) out["expires_at_ms"] = record->deadline->value();
   return out;
 }

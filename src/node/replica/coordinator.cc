@@ -18,7 +18,9 @@ using CatchUp = TxnJob::CatchUp;
 using Phase = TxnBatch::Phase;
 
 constexpr size_t kBatchJobsMax = 1'024;
-constexpr size_t kBatchBytesTarget = 512_KiB;
+// It holds about 20 of BullMQ's scripts. Larger batches work a backlog off faster, but let a short queue run empty,
+// after which that worker fetches its jobs one by one.
+constexpr size_t kBatchBytesTarget = 768_KiB;
 constexpr Micros kCoordinatorTick = Millis(20);
 // After this time the next batch no longer waits.
 constexpr Micros kSlowBatchAfter = Millis(100);
@@ -26,6 +28,12 @@ constexpr Micros kSlowBatchAfter = Millis(100);
 constexpr Micros kFailurePause = Millis(10);
 // After so many runs, the requests before the first miss commit without the others.
 constexpr uint32_t kSharedRunsMax = 8;
+// Earlier runs have too few examples, and most scripts need no more.
+constexpr uint32_t kFirstGuessingRun = 3;
+// Beside those that are slow. More would make batches smaller, and each request dearer.
+constexpr size_t kOverlappingBatchesMax = 2;
+// A larger request is not searched for conflicts, and waits for the batches before it.
+constexpr size_t kOverlappingBytesMax = 16_KiB;
 // A keyspace that stays unknown for so many attempts is not new, but gone.
 constexpr uint32_t kUnownedAttemptsMax = 8;
 
@@ -35,6 +43,20 @@ bool is_passing(const Status& why) {
   return code != ErrorCode::kTooLarge && code != ErrorCode::kOutOfMemory && code != ErrorCode::kNoSpace &&
          code != ErrorCode::kCorruption && code != ErrorCode::kIo && code != ErrorCode::kNotFound &&
          !api::is_loading(why) && !api::is_no_replicas(why);
+}
+
+// The text of a script may be far longer than its keys.
+size_t bytes_beside_scripts(const TxnJob& job) {
+  size_t bytes = job.program->bytes.size();
+  for (const api::Command& command : job.program->request.commands) {
+    if (const auto* const script = std::get_if<api::Script>(&command)) bytes -= script->bytes.size();
+  }
+  return bytes;
+}
+
+bool may_overlap(const TxnJob& job, std::span<const TxnBatch* const> ahead) {
+  return !job.is_alone && bytes_beside_scripts(job) <= kOverlappingBytesMax &&
+         std::ranges::none_of(ahead, [&](const TxnBatch* batch) { return batch->conflicts_with(job); });
 }
 
 Status why_late(const TxnJob& job) {
@@ -182,8 +204,12 @@ void Coordinator::start_soon() {
 void Coordinator::start_next() {
   if (queue_.empty() || !replica_.leads_with_newest_state()) return;
   std::set<uint64_t> busy_lanes;
+  std::vector<const TxnBatch*> ahead;
   for (const auto& [number, batch] : batches_) {
-    if (!batch->is_slow && (!batch->jobs.empty() || is_near_quota_)) return;
+    if (!batch->is_slow && (!batch->jobs.empty() || is_near_quota_)) ahead.push_back(batch.get());
+  }
+  if (ahead.size() >= (is_near_quota_ || quotas_.has_quotas() ? 1 : kOverlappingBatchesMax)) return;
+  for (const auto& [number, batch] : batches_) {
     for (const TxnJob& job : batch->jobs) busy_lanes.insert(job.lane());
   }
   std::vector<TxnJob> jobs, passed;
@@ -193,6 +219,8 @@ void Coordinator::start_next() {
     const bool awaits_controller = job.catch_up != CatchUp::kDone;
     if (awaits_controller) busy_lanes.insert(job.lane());
     const bool is_behind = awaits_controller || (job.lane() != 0 && busy_lanes.contains(job.lane()));
+    // No request passes one that waits for a batch ahead, so none starves.
+    if (!ahead.empty() && (is_behind || !may_overlap(job, ahead))) break;
     if (!is_behind) bytes += job.program->bytes.size();
     if (!is_behind && !jobs.empty() && (job.is_alone || jobs.front().is_alone || bytes > portion(kBatchBytesTarget)))
       break;
@@ -211,7 +239,9 @@ void Coordinator::start_next() {
   }
   for (; !passed.empty(); passed.pop_back()) queue_.push_front(std::move(passed.back()));
   is_near_quota_ = quotas_.is_near_step();
-  if (!jobs.empty()) start(std::move(jobs), {});
+  if (jobs.empty()) return;
+  if (!ahead.empty()) FLUX_PROBE("batches with different keys overlap");
+  start(std::move(jobs), {});
 }
 
 void Coordinator::start(std::vector<TxnJob> jobs, Attempt attempt) {
@@ -276,7 +306,8 @@ void Coordinator::on_answer(uint64_t number, GroupId group, bool is_lock, const 
   const size_t fetched = batch->work()->data.bytes();
   for (TxnJob& job : batch->jobs) job.waiter.allow_time_for(fetched, host_.replica_options().request_timeout);
   if (!batch->first_answer_after) batch->first_answer_after = host_.loop().now() - batch->since;
-  if (!batch->is_waiting()) batch->needs_more() ? ask(*batch) : run(*batch);
+  if (!batch->is_waiting()) return batch->needs_more() ? ask(*batch) : run(*batch);
+  if (batch->may_run_ahead()) run_ahead(*batch);
 }
 
 // --- Running ---------------------------------------------------------------------------------------------------------
@@ -313,16 +344,27 @@ void Coordinator::run(TxnBatch& batch) {
     work.programs.push_back(job.program);
     job.waiter.waits.set(api::Wait::kNone, host_.loop().now());
   }
-  const ReplicaOptions& options = host_.replica_options();
-  const TxnWork::Limits limits{.until = host_.loop().precise_now() + kEntryOnLoopMax,
-                               .time_max = kScriptOnLoopMax,
-                               .steps_max = options.script_steps_on_loop_max,
-                               .is_out_of_memory = !replica_.may_grow(),
-                               .copies = commit_copies(),
-                               .waits_for_keyspaces = batch.failures < kUnownedAttemptsMax};
-  if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits);
+  if (batch.jobs.front().slow_runs >= kRunsOnLoop) return run_on_thread(batch, limits_of(batch));
   const env::ScopedActivity activity(host_.loop(), {"running transactions", replica_.id()});
-  on_run(batch, work.run(host_.loop(), limits, host_.script_engine(), replica_.engine()));
+  on_run(batch, work.run(host_.loop(), limits_of(batch), host_.script_engine(), replica_.engine()));
+}
+
+// The batch stays in its phase, because only the misses of this run count.
+void Coordinator::run_ahead(TxnBatch& batch) {
+  FLUX_PROBE("a batch runs ahead of its Locks");
+  const env::ScopedActivity activity(host_.loop(), {"running transactions", replica_.id()});
+  if (batch.work()->run(host_.loop(), limits_of(batch), host_.script_engine(), replica_.engine()).has_missed)
+    ask(batch);
+}
+
+TxnWork::Limits Coordinator::limits_of(const TxnBatch& batch) const {
+  return {.until = host_.loop().precise_now() + kEntryOnLoopMax,
+          .time_max = kScriptOnLoopMax,
+          .steps_max = host_.replica_options().script_steps_on_loop_max,
+          .is_out_of_memory = !replica_.may_grow(),
+          .copies = commit_copies(),
+          .waits_for_keyspaces = batch.failures < kUnownedAttemptsMax,
+          .guesses = batch.runs >= kFirstGuessingRun && batch.jobs.front().may_guess};
 }
 
 void Coordinator::run_on_thread(TxnBatch& batch, TxnWork::Limits limits) {
@@ -446,6 +488,10 @@ std::optional<size_t> Coordinator::decided_bytes(const kv::BatchId& id) const {
 
 std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& id) {
   TxnBatch& batch = *find(id.number);
+  if (batch.groups().size() > 1) {  // one request is the sample for all
+    const TxnJob& sample = batch.jobs[id.number % batch.jobs.size()];
+    crossing_.note(sample.program->request, batch.placement(), batch.jobs.size(), host_.loop().now());
+  }
   std::vector<Decided> decided;
   for (size_t i = 0; i < batch.jobs.size(); ++i) {
     batch.jobs[i].waiter.request_apart = batch.jobs[i].program->asked;
@@ -526,10 +572,11 @@ void Coordinator::on_failure(TxnBatch& batch, const Status& why) {
     ++batch.failures;
     return;
   }
-  // Only one of the requests may be the cause.
+  // Only one of the requests may be the cause, or the keys of a wrong guess.
+  const bool has_guessed = batch.work()->has_guessed;
   std::vector<TxnJob> jobs = abort(batch);
-  if (jobs.size() == 1) return fail(jobs.front(), why), start_soon();
-  for (TxnJob& job : jobs) job.is_alone = true;
+  if (jobs.size() == 1 && !has_guessed) return fail(jobs.front(), why), start_soon();
+  for (TxnJob& job : jobs) job.is_alone = true, job.may_guess = jobs.size() > 1;
   put_back(jobs, 0);
 }
 

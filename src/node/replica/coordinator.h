@@ -1,8 +1,9 @@
 // Commits the requests over groups that reach a leader (docs/design/0033-transactions.md).
 //
 // All requests that wait form a batch. It locks its keys in their groups, runs, and logs a Decide, after which the next
-// batch begins. The entry of the Decide takes the requests back, so the log answers them like any write. A batch that
-// is wounded or fails gives up its locks, and its requests form a new one. The requests of a lane keep their order.
+// batch begins; one with other keys may begin before. The entry of the Decide takes the requests back, so the log
+// answers them like any write. A batch that is wounded or fails gives up its locks, and its requests form a new one.
+// The requests of a lane keep their order.
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -18,6 +19,7 @@
 #include "base/lifetime.h"
 #include "base/rng.h"
 #include "env/scoped_timer.h"
+#include "node/replica/crossing_prefixes.h"
 #include "node/replica/quota_guard.h"
 #include "node/replica/resolver.h"
 #include "node/replica/txn_batch.h"
@@ -74,6 +76,7 @@ class Coordinator {
   }
   bool has_lane(uint64_t lane) const { return lanes_.contains(lane); }
   const api::TxnCounts& counts() const { return counts_; }
+  api::PrefixCounts crossing_prefixes() const { return crossing_.recent(host_.loop().now()); }
 
  private:
   // How the next attempt of some jobs begins.
@@ -93,6 +96,8 @@ class Coordinator {
   // Answers a request that its session has answered before, or refuses. Returns whether it did.
   bool answer_from_session(TxnJob& job);
   void run(TxnBatch& batch);
+  void run_ahead(TxnBatch& batch);
+  TxnWork::Limits limits_of(const TxnBatch& batch) const;
   void run_on_thread(TxnBatch& batch, TxnWork::Limits limits);
   void on_run(TxnBatch& batch, TxnRun ran);
   void decide(TxnBatch& batch, TxnRun ran);
@@ -134,6 +139,7 @@ class Coordinator {
   size_t bytes_ = 0;                             // likewise
   absl::flat_hash_map<uint64_t, size_t> lanes_;  // to the number of their jobs
   api::TxnCounts counts_;
+  CrossingPrefixes crossing_;
   env::ScopedTimer timer_{host_.loop()};
   bool is_ticking_ = false;
   bool is_starting_ = false;

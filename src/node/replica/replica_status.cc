@@ -46,7 +46,8 @@ api::GroupTransactions transactions(const ReplicaContext& replica, const Coordin
   api::GroupTransactions shown{.counts = coordinator.counts(),
                                .waiting = coordinator.count(),
                                .locks = replica.state_machine().locks().all().size(),
-                               .decisions = replica.state_machine().transactions().decisions().size()};
+                               .decisions = replica.state_machine().transactions().decisions().size(),
+                               .crossing = coordinator.crossing_prefixes()};
   const WallMillis now = std::max(replica.host().wall_now(), wall_of(replica.state_machine().last_version()));
   for (const auto& [id, lock] : replica.state_machine().locks().all()) {
     shown.oldest.push_back({.group = replica.id(),

@@ -7,6 +7,8 @@
 
 #include "api/limits.h"
 #include "base/portion.h"
+#include "base/probe.h"
+#include "kv/patched_effects.h"
 #include "kv/speculation.h"
 
 namespace flux::node {
@@ -26,6 +28,14 @@ constexpr size_t kPrepareBytesMax = 1_MiB;
 constexpr size_t kManyKeys = 10'000;
 // The keys of the largest request with the prefixes of their keyspaces, and as much again for claims.
 constexpr size_t kLockedBytesMax = 2 * api::kLargeRequestBytesMax;
+// Peeks save waits for commits, and cost a second copy of their keys. That pays for a few small rounds.
+constexpr uint32_t kPeekingRoundsMax = 4;
+constexpr size_t kPeekedKeysMax = 1'000;
+// Wrong guesses fetch several times what a batch has, and must not bring it to its limit.
+constexpr size_t kGuessingBytesMax = api::kFetchedBytesMax / 16;
+// A wrong guess may be the bound of a loop. So the steps of a run before its first guess limit those after it.
+constexpr uint64_t kGuessedStepsPerStep = 16;
+constexpr uint64_t kGuessedStepsMin = 16;
 
 size_t bytes_of(const api::WriteReply& reply) { return reply.results.size() + api::value_bytes_of(reply); }
 
@@ -40,16 +50,19 @@ Status no_owner() { return {ErrorCode::kWrongShard, "the keyspace of a key is no
 
 TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused) {
   kv::BatchRun batch(setting, data, unused);
+  if (limits.guesses && data.bytes() < kGuessingBytesMax) batch.begin_guessing();
   TxnRun ran;
   MemoryRoom::Watch memory(limits.room);
   size_t reply_bytes = 0;
+  uint64_t guessed_steps_left = kGuessedStepsMin;
   for (const std::shared_ptr<const TxnJob::Program>& program : programs) {
     const MonoTime began = loop.precise_now();
     const bool is_first = &program == &programs.front();
     if (!is_first && began >= limits.until) break;
     uint64_t steps = limits.steps_max;
     const auto must_stop = [&] {
-      if (steps-- == 0) return true;
+      if (steps-- == 0 || guessed_steps_left == 0) return true;
+      guessed_steps_left = batch.has_guessed() ? guessed_steps_left - 1 : guessed_steps_left + kGuessedStepsPerStep;
       const MonoTime now = loop.precise_now();
       return now - began >= limits.time_max || is_killed || memory.must_stop(now);
     };
@@ -74,9 +87,11 @@ TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngi
                            .effects_end = batch.effects().size()});
     ran.effect_bytes = batch.effect_bytes();
   }
+  has_guessed = has_guessed || batch.has_guessed();
   if (memory.has_stopped()) ran.lack_of_memory = memory.refusal();
   ran.effects = std::move(batch.effects());
   ran.effects.resize(ran.answers.empty() ? 0 : ran.answers.back().effects_end);
+  if (may_patch && !ran.has_missed) ran.effect_bytes -= kv::use_patches(ran.effects, data);
   return ran;
 }
 
@@ -134,6 +149,7 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
     locked_bytes_ += claim.size();
   }
   for (kv::Misses::Span& span : misses.spans) {
+    if (peeks_.is_unconfirmed(span.key)) continue;  // nothing would confirm the parts; a later run misses them again
     if (span.wanted.is_of_parts) {
       fetches[placement_->owner_of(span.key)].spans.push_back(std::move(span.wanted));
       continue;
@@ -145,6 +161,8 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
   }
   if (locks.contains(kNoGroup) || fetches.contains(kNoGroup)) return no_owner();
   if (locked_bytes_ > kLockedBytesMax) return beyond_limit("have keys of", kLockedBytesMax);
+  add_peeks(locks, fetches);
+  unanswered_fetches_ += fetches.size();
 
   const bool grows =
       !std::ranges::all_of(jobs, [](const TxnJob& job) { return api::erases_only(job.program->request.commands); });
@@ -166,6 +184,23 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
   return questions;
 }
 
+// A group answers a Fetch only if the batch has a lock there.
+void TxnBatch::add_peeks(const std::map<GroupId, kv::Lock>& locks, std::map<GroupId, kv::Fetch>& fetches) {
+  const auto suits = [this](const std::pair<const GroupId, kv::Lock>& each) {
+    const auto participant = participants_.find(each.first);
+    return participant != participants_.end() && participant->second.lock_version != Version() &&
+           each.second.ranges.empty() && each.second.keys.size() <= kPeekedKeysMax;
+  };
+  // A slow run would take longer than the Locks, and only a Lock tells the claims of a key.
+  has_peeked_ = !locks.empty() && peeking_rounds_ < kPeekingRoundsMax && jobs.front().slow_runs == 0 &&
+                work_->data.unique_indexes().empty() && std::ranges::all_of(locks, suits);
+  if (!has_peeked_) return;
+  ++peeking_rounds_;
+  for (const auto& [group, lock] : locks) {
+    for (const kv::WantedKey& each : lock.keys) fetches[group].keys.push_back(each), peeks_.add(each.key);
+  }
+}
+
 Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply& reply) {
   FLUX_RETURN_IF_ERROR(reply.status);
   const api::CommandResult& result = reply.results.front();
@@ -173,16 +208,19 @@ Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply&
   FLUX_TRY(const kv::Fetched fetched, read_fields<kv::Fetched>(result.value, "the answer to a Lock"));
   Participant& participant = participants_.at(group);
   --participant.unanswered;
+  if (!is_lock) --unanswered_fetches_;
+  for (const kv::Fetched::Key& each : fetched.keys) peeks_.note(each, is_lock);
   has_many_keys_ = has_many_keys_ || fetched.keys.size() > kManyKeys;
   if (participant.lock_version != Version() && participant.lock_version != fetched.lock_version) {
     return {ErrorCode::kUnavailable, "a lock of the transaction was removed"};
   }
   participant.lock_version = fetched.lock_version;
   newest_age = std::max(newest_age, fetched.newest_age);
+  work_->may_patch = work_->may_patch && fetched.abilities.takes_patches;
   kv::BatchSetting& setting = work_->setting;
   if (group == id_.group) setting.lock_version = fetched.lock_version;
   if (is_lock) {
-    participant.position = reply.position;
+    if (reply.position.index >= participant.position.index) participant.position = reply.position;
     setting.time.last = std::max(setting.time.last, fetched.version);
     setting.time.clock = std::max(setting.time.clock, fetched.clock);
     setting.time.is_repaired = wall_of(setting.time.last) > setting.time.clock + kRepairedAheadMinMs;
@@ -194,7 +232,14 @@ Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply&
 
 // A run would find the keys that an answer has left out, too, but takes much longer.
 bool TxnBatch::needs_more() {
-  if (std::exchange(has_many_keys_, false)) {
+  const bool is_stale = !std::exchange(peeks_, {}).are_confirmed();
+  if (is_stale) {
+    FLUX_PROBE("a key has changed between its peek and its Lock");
+    peeking_rounds_ = kPeekingRoundsMax;
+    work_->data = {};
+    for (const api::KeyRange& range : locked_ranges_) work_->data.add_locked(range);
+  }
+  if (std::exchange(has_many_keys_, false) || is_stale) {
     for (const TxnJob& job : jobs) kv::name_keys(job.program->request, work_->setting, work_->data);
   }
   return work_->data.need_rest();
@@ -229,6 +274,12 @@ bool TxnBatch::needs_one_of(const TxnJob& job, std::span<const std::string_view>
   return !named.ranges.empty() || std::ranges::any_of(named.keys, [&](const auto& each) {
     return std::ranges::binary_search(keys, std::string_view(each.key));
   });
+}
+
+bool TxnBatch::conflicts_with(const TxnJob& job) const {
+  const kv::Misses named = named_by(job);
+  return !named.ranges.empty() ||
+         std::ranges::any_of(named.keys, [&](const auto& each) { return has_locked(each.key); });
 }
 
 // --- The commit ------------------------------------------------------------------------------------------------------

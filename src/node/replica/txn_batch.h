@@ -15,6 +15,7 @@
 #include "base/memory_room.h"
 #include "kv/batch_run.h"
 #include "kv/prepared_effects.h"
+#include "node/replica/peeks.h"
 #include "node/replica/txn_host.h"
 
 namespace flux::node {
@@ -39,6 +40,7 @@ struct TxnJob {
   kv::Age age;
   bool is_alone = false;      // it needs a batch of its own
   bool has_run_late = false;  // its time ended while it collected keys and parts
+  bool may_guess = true;      // see kv::Guesses
   uint8_t slow_runs = 0;      // that had to stop
   // It stays in the queue until the node has caught up. See flushes_all().
   enum class CatchUp : uint8_t { kDone, kWanted, kBegun } catch_up = CatchUp::kDone;
@@ -74,6 +76,7 @@ struct TxnWork {
     bool is_out_of_memory = false;
     api::CommitCopies copies = {};
     bool waits_for_keyspaces = false;
+    bool guesses = false;                         // see kv::Guesses
     std::shared_ptr<const MemoryRoom> room = {};  // null: the run is too short to need much
   };
   TxnRun run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused);
@@ -81,6 +84,8 @@ struct TxnWork {
   std::vector<std::shared_ptr<const TxnJob::Program>> programs;
   kv::BatchSetting setting;
   kv::BatchData data;
+  bool may_patch = true;     // all groups that have answered take patches
+  bool has_guessed = false;  // in any run
   std::atomic<bool> is_killed = false;
 };
 
@@ -98,11 +103,13 @@ class TxnBatch {
     bool is_lock = false;
   };
   // Returns the Locks and Fetches for what the requests name, or have missed since the last call. kWrongShard: the
-  // owner of a key is not known.
+  // owner of a key is not known. A Lock may come with a Fetch that peeks at its keys.
   Result<std::vector<Question>> take_questions();
   // After an error the batch cannot go on.
   Status take_answer(GroupId group, bool is_lock, const api::WriteReply& reply);
   bool is_waiting() const;
+  // Whether only Locks are unanswered, and peeks have brought new data. A run may then find the next keys.
+  bool may_run_ahead() { return unanswered_fetches_ == 0 && std::exchange(has_peeked_, false); }
   // Whether there are further questions before a run. REQUIRES: !is_waiting().
   bool needs_more();
   // The groups that may have a lock of the batch.
@@ -110,6 +117,9 @@ class TxnBatch {
   // Whether a job names a key of a group that has not answered, or one of the sorted `keys`.
   bool needs_silent_group(const TxnJob& job) const;
   bool needs_one_of(const TxnJob& job, std::span<const std::string_view> keys) const;
+  // Whether a job names a range, or a key that the batch has asked to lock.
+  bool conflicts_with(const TxnJob& job) const;
+  const Placement& placement() const { return *placement_; }
 
   // Takes the effects of the run, and divides them among the groups. A run of more than `prepare_bytes` gets Prepares
   // of at most that size; 0: none does.
@@ -158,6 +168,7 @@ class TxnBatch {
   };
   kv::Misses named_by(const TxnJob& job) const;
   bool has_locked(const std::string& key) const;
+  void add_peeks(const std::map<GroupId, kv::Lock>& locks, std::map<GroupId, kv::Fetch>& fetches);
   Result<std::vector<Logged>> make_replies(TxnRun& run, kv::CommitTime& time) const;
 
   const kv::BatchId id_;
@@ -169,6 +180,10 @@ class TxnBatch {
   size_t locked_bytes_ = 0;
   bool has_many_keys_ = false;  // in an answer since needs_more()
   std::vector<api::KeyRange> locked_ranges_;
+  Peeks peeks_;
+  size_t unanswered_fetches_ = 0;
+  uint32_t peeking_rounds_ = 0;
+  bool has_peeked_ = false;  // since the newest run
 };
 
 }  // namespace flux::node

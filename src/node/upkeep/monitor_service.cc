@@ -54,6 +54,7 @@ void MonitorService::Replicas::add(Replica& replica, MonoTime now) {
   api::GroupStatus status = replica.status();
   report.led.push_back(std::move(status.replication));
   std::ranges::move(status.transactions.oldest, std::back_inserter(report.locks));
+  for (const auto& [prefix, count] : status.transactions.crossing) report.trouble.crossing[prefix] += count;
   for (const raft::PeerStatus& peer : replica.core().peers(now)) {
     const raft::Lag lag = replica.core().lag_behind(peer.match, now);
     const auto micros = static_cast<uint64_t>(lag.age.count());
@@ -146,10 +147,12 @@ void MonitorService::complete(const api::SurveyRequest& request, api::NodeReport
   report.has_old_rocksdb = engine_warning(shared.identity.engine) && has_version_3;
   if (!has_version_3) report.longest_turn.reset(), report.lacks_workers = false;
   if (shared.all_nodes_support(kVersion4)) {
-    report.peers.foreign = shared.world.foreign_peers();
+    report.trouble.foreign = shared.world.foreign_peers();
     for (const NodeId peer : shared.registry.ids()) {
-      if (shared.registry.has_fault(peer)) report.peers.unreachable.insert(peer);
+      if (shared.registry.has_fault(peer)) report.trouble.unreachable.insert(peer);
     }
+  } else {
+    report.trouble = {};
   }
   if (!shared.options.exposure.ok()) report.exposure = shared.options.exposure.message();
   if (parts_.home().is_closed()) report.closed = parts_.home().why_closed().message();

@@ -34,9 +34,16 @@ Response findings_response(doctor::Facts facts) {
   return compact(admin::to_json(std::move(out)));
 }
 
-void get_findings(const Request&, const LoopServices& services, Respond respond) {
-  gather_facts(services, [respond = std::move(respond)](Result<doctor::Facts> facts) mutable {
-    respond(facts.ok() ? findings_response(std::move(facts).value()) : error_response(facts.status()));
+void get_findings(const Request& request, const LoopServices& services, Respond respond) {
+  // The prefixes of keys need the right to the slow requests, which show keys.
+  const access::AccountPtr account = request.principal != nullptr ? request.principal->account() : nullptr;
+  const bool shows_keys = account != nullptr && account->user.may({.command = acl::find_command("slowlog|get")});
+  gather_facts(services, [shows_keys, respond = std::move(respond)](Result<doctor::Facts> facts) mutable {
+    if (!facts.ok()) return respond(error_response(facts.status()));
+    for (api::NodeAnswer& node : facts->nodes) {
+      if (node.report && !shows_keys) node.report->trouble.crossing.clear();
+    }
+    respond(findings_response(std::move(facts).value()));
   });
 }
 
