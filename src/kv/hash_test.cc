@@ -202,6 +202,18 @@ TEST_F(HashTest, from_version_4_on_a_hash_keeps_its_order_as_long_as_in_redis) {
   EXPECT_EQ(parts_in(*owner), 513u);
 }
 
+TEST_F(HashTest, from_version_4_on_a_small_hash_keeps_long_values_in_its_head) {
+  EXPECT_TRUE(owner->did(SetVersion{kVersion4}));
+  FieldMap fields = {{"a", std::string(4'000, 'a')}, {"b", std::string(94, 'b')}};
+  run(api::HashPut{.key = key, .pairs = pairs_of(fields)});
+  EXPECT_EQ(parts_in(*owner), 0u);
+  EXPECT_EQ(*ask(key, {Aspect::kEncoding}), "hashtable");
+  fields["b"] += 'b';
+  run(api::HashPut{.key = key, .pairs = pairs_of(fields)});
+  EXPECT_EQ(parts_in(*owner), 2u);
+  EXPECT_EQ(fields_of(key), fields);
+}
+
 TEST_F(HashTest, thousands_of_changes_to_a_large_packed_hash_fit_into_one_entry) {
   EXPECT_TRUE(owner->did(SetVersion{kVersion4}));
   FieldMap fields;

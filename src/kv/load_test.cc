@@ -109,7 +109,7 @@ TEST_F(LoadTest, collection_appears_with_its_last_piece) {
 TEST_F(LoadTest, fragments_join_the_next_piece_and_leave_nothing) {
   ASSERT_TRUE(group.did(SetVersion{kVersion4}));
   std::string pairs;
-  Encoder(pairs).bytes("name"), Encoder(pairs).bytes(std::string(100, 'v'));
+  Encoder(pairs).bytes("name"), Encoder(pairs).bytes(std::string(5'000, 'v'));
   const auto send = [&](uint64_t attempt, uint32_t number, std::string_view bytes, bool is_fragment) {
     return load({.type = api::ValueType::kHash,
                  .is_last = false,

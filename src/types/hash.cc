@@ -104,6 +104,15 @@ Result<Hash::PackedField> Hash::find_packed(std::string_view name) const {
   return PackedField{.offset = fields.size()};
 }
 
+// The words are those that Redis has for such fields.
+std::string_view Hash::encoding() const {
+  if (is_spread()) return "hashtable";
+  for (Decoder decoder(packed()); decoder.ok() && decoder.remaining() > 0;) {
+    if (decoder.bytes().size() > kPackedTextBytesMax) return "hashtable";
+  }
+  return "listpack";
+}
+
 void Hash::replace_packed(const PackedField& field, std::span<const std::string_view> pair) {
   const std::string bytes = api::write_strings(pair);
   if (!changed_) changed_ = stored_;
@@ -275,10 +284,11 @@ Result<bool> Hash::set(std::string_view name, std::string_view value, WallMillis
   }
   count_ += old ? 0U : 1U;
   bytes_ = (old ? bytes_ - old->bytes : bytes_ + name.size()) + value.size();
+  const bool is_short = value.size() <= kPackedTextBytesMax;
   const bool is_small = context().store.cluster_version() >= kVersion4
-                            ? count_ <= kPackedFieldsMax
-                            : count_ <= kPackedFieldsMaxOfVersion3 && bytes_ <= kPackedBytesMaxOfVersion3;
-  const bool fits_head = is_small && std::max(name.size(), value.size()) <= kPackedTextBytesMax && deadline == kNever;
+                            ? count_ <= kPackedFieldsMax && (is_short || bytes_ <= kBytesWithLongValuesMax)
+                            : count_ <= kPackedFieldsMaxOfVersion3 && is_short && bytes_ <= kPackedBytesMaxOfVersion3;
+  const bool fits_head = is_small && name.size() <= kPackedTextBytesMax && deadline == kNever;
   if (!is_spread() && !fits_head) FLUX_RETURN_IF_ERROR(spread());
   if (is_spread()) {
     if (old) erase_segments(name, *old);

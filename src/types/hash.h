@@ -45,7 +45,9 @@ class Hash final : public Value {
   // A hash stays packed within these limits, and is never packed again. They must be the same on all replicas.
   static constexpr size_t kPackedFieldsMax = 512;
   static constexpr size_t kPackedTextBytesMax = 64;
-  // Below cluster version 4, these two hold as well.
+  // A hash of at most this size may have longer values.
+  static constexpr size_t kBytesWithLongValuesMax = 4_KiB;
+  // Below cluster version 4 it may not, and these two limits hold as well.
   static constexpr size_t kPackedFieldsMaxOfVersion3 = 128;
   static constexpr size_t kPackedBytesMaxOfVersion3 = 2_KiB;
 
@@ -90,7 +92,7 @@ class Hash final : public Value {
   // empty at first, and again once all have moved. Returns their number.
   Result<uint64_t> move_deadlines_back(WallMillis late, uint64_t millis, uint64_t most, std::string& cursor);
 
-  std::string_view encoding() const override { return is_spread() ? "hashtable" : "listpack"; }
+  std::string_view encoding() const override;
   std::string export_piece(std::string_view cursor, size_t bytes, std::string& contents) override;
   void import_piece(std::string_view contents) override;
   std::optional<Record> finish() override;

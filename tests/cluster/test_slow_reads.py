@@ -46,7 +46,8 @@ def load_slow_disk(cluster):
 
 def counts(cluster):
     """Returns all reads of the nodes, and those on loops."""
-    each = [struct.unpack_from("2q", (cluster.dir / f"{node.name}.dials").read_bytes(), READS) for node in cluster.nodes]
+    dials = [(cluster.dir / f"{node.name}.dials").read_bytes() for node in cluster.nodes]
+    each = [struct.unpack_from("2q", of_node, READS) for of_node in dials]
     return [sum(column) for column in zip(*each)]
 
 

@@ -69,11 +69,12 @@ def test_scripts_that_work_on_many_undeclared_keys_need_few_runs():
     count = 3_000
     fills = [command for i in range(count) for command in (
         ("SET", f"item:{i}", json.dumps({"price": i})), ("SET", f"item:{i}:count", i % 7),
-        ("HSET", f"user:{i}", "name", f"n{i}", "age", i, "text", "t" * 300))]
+        ("HSET", f"user:{i}", "name", f"n{i}", "age", i, "text", "t" * 300, "n" * 65, "spreads the hash"))]
     scripts = [f"local sum = 0 for i = 0, {count - 1} do {body} end return sum" for body in (
         "sum = sum + cjson.decode(redis.call('get', 'item:' .. i)).price * redis.call('get', 'item:' .. i .. ':count')",
         "sum = sum + #redis.call('hget', 'user:' .. i, 'name') + redis.call('hget', 'user:' .. i, 'age')",
-        "if redis.call('exists', 'user:' .. i) == 0 then break end sum = sum + redis.call('hincrby', 'user:' .. i, 'age', 1)")]
+        "if redis.call('exists', 'user:' .. i) == 0 then break end "
+        "sum = sum + redis.call('hincrby', 'user:' .. i, 'age', 1)")]
     scripts.append("local i = 0 while redis.call('get', 'item:' .. i) do i = i + 1 end return i")
     # The guess for the last key is far too large.
     scripts.append("local n = 0 for i = 0, 2000 do n = redis.call('get', 'item:' .. i .. ':count') + 1 end "

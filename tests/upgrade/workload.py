@@ -102,7 +102,7 @@ class Workload:
         key = self.random.choice(["hash:small", "nhash:small", "nhash:some", "nhash:many", "zhash:long"])
         number = self.random.randrange(100)
         if key not in keys:
-            sizes = {"nhash:some": (150, 1), "nhash:many": (550, 1), "zhash:long": (3, 100)}
+            sizes = {"nhash:some": (150, 1), "nhash:many": (550, 1), "zhash:long": (3, 2_000)}
             count, repeat = sizes.get(key, (3, 1))
             keys[key] = [{"sum": "0", **{f"f{i}": str(i) * repeat for i in range(count)}}, NO_DEADLINE]
             return "HSET", key, *(word for pair in keys[key][0].items() for word in pair)
