@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "api/command_scope.h"
+#include "api/limits.h"
 
 namespace flux::kv {
 namespace {
@@ -13,8 +14,8 @@ namespace {
 constexpr size_t kExamplesMax = 32;
 constexpr size_t kExampleBytesMax = 1_MiB;
 // A loop that only an absent key ends locks up to so many times the keys that it needs.
-constexpr size_t kGuessesPerExample = 8;
-constexpr size_t kGuessesMax = 100'000;
+constexpr double kGuessesPerExample = 8;
+constexpr double kGuessesMax = 100'000;
 // A script that follows links gets the same link again and again.
 constexpr uint8_t kRepeatsMax = 4;
 constexpr size_t kComparedBytesMax = 256;
@@ -54,16 +55,21 @@ size_t likeness(std::string_view a, std::string_view b) {
 
 }  // namespace
 
+// If the keys of the guesses are like those so far, they take half of the room that is left.
+Guesses::Guesses(size_t fetched_bytes)
+    : per_example_(std::clamp((double{api::kFetchedBytesMax} / static_cast<double>(fetched_bytes + 1) - 1) / 2, 0.0,
+                              kGuessesPerExample)) {}
+
 void Guesses::learn(const api::Command& command, const api::CommandResult& result) {
   if (result.code != ErrorCode::kOk || result.value.size() > kExampleBytesMax) return;
   const Traits traits = traits_of(command);
   if (examples_.size() == kExamplesMax) examples_.pop_back();
   examples_.push_front({traits.kind, std::string(traits.key), std::string(traits.arguments), result});
-  left_ = std::min(left_ + kGuessesPerExample, kGuessesMax);
+  left_ = std::min(left_ + per_example_, kGuessesMax);
 }
 
 const api::CommandResult* Guesses::guess(const api::Command& command) {
-  if (left_ == 0) return nullptr;
+  if (left_ < 1) return nullptr;
   const Traits traits = traits_of(command);
   const Example* best = nullptr;
   size_t best_likeness = 0;

@@ -16,6 +16,9 @@ namespace flux::kv {
 
 class Guesses {
  public:
+  // `fetched_bytes`: what the batch has so far. The nearer that is to its limit, the fewer guesses are made.
+  explicit Guesses(size_t fetched_bytes);
+
   // Takes a command that ran before the first miss. REQUIRES: it names a key.
   void learn(const api::Command& command, const api::CommandResult& result);
   // Null if there is no guess. Valid until the next call of any member. REQUIRES: the command names a key.
@@ -30,8 +33,9 @@ class Guesses {
     api::CommandResult result;
   };
 
-  std::deque<Example> examples_;                  // the newest first
-  size_t left_ = 0;                               // guesses
+  std::deque<Example> examples_;  // the newest first
+  const double per_example_;
+  double left_ = 0;                               // guesses
   absl::flat_hash_map<size_t, uint8_t> repeats_;  // by the hash of the command
 };
 

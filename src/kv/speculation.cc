@@ -65,7 +65,7 @@ Evaluation Evaluation::without_effects(api::WriteReply reply, const std::optiona
 
 Speculation::Speculation(StateMachine& base, Version stamp, View view)
     : base_(view == View::kLive ? &base.state() : nullptr),
-      snapshot_(view == View::kSnapshot ? base.engine().snapshot() : nullptr),
+      snapshot_(view == View::kSnapshot ? base.engine().snapshot_to_read() : nullptr),
       shards_then_(view == View::kSnapshot ? std::optional(base.state().shards) : std::nullopt),
       shards_(shards_then_ ? *shards_then_ : base.state().shards),
       state_(base.state().group, base.engine()),

@@ -214,7 +214,7 @@ TEST_F(Steps, a_group_of_version_3_proposes_no_patch) {
 
 TEST(Guesses, come_from_the_most_similar_command_and_run_out) {
   const auto get = [](std::string_view key) { return api::Command(api::Look{.key = key}); };
-  Guesses guesses;
+  Guesses guesses(0);
   EXPECT_EQ(guesses.guess(get("user:1:age")), nullptr);
   guesses.learn(get("user:1:age"), {.value = "40"});
   guesses.learn(get("user:1:name"), {.value = "Ann"});

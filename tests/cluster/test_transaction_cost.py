@@ -98,6 +98,21 @@ def test_scripts_that_work_on_many_undeclared_keys_need_few_runs():
         assert node.processor_seconds() < 6 * PATIENCE
 
 
+def test_a_swap_of_much_data_needs_few_runs():
+    chance = random.Random(2)
+    with Cluster(1, flags=["--request-timeout", "30s"]) as cluster:
+        node = cluster.nodes[0]
+        clients = [connect(node.resp, db=number) for number in (0, 1)]
+        members = [[chance.randbytes(8_000) for _ in range(1_500)] for _ in clients]
+        for client, of_client in zip(clients, members):
+            run(client, [("SADD", key, member) for key, member in enumerate(of_client)])
+        assert clients[0].execute_command("SWAPDB", 0, 1) == b"OK"
+        for client, of_other in zip(clients, reversed(members)):
+            assert run(client, [("SMEMBERS", key) for key in range(1_500)]) == [[each] for each in of_other]
+        # With a run for each key beyond 16 MiB, the swap takes over a minute.
+        assert node.processor_seconds() < 8 * PATIENCE
+
+
 def crossing_findings(node, headers=None):
     findings = json.loads(http("GET", node.http, "/cluster/findings", headers=headers)[1])["findings"]
     return [each for each in findings if each["kind"] == "crossing_prefix"]
