@@ -173,8 +173,9 @@ std::string CommandSource::draw_word(std::string_view token, DrawnCommand& comma
   const std::string_view name = token.substr(1, token.size() - 2);
   const auto letter = [&] { return static_cast<char>('a' + rng_.below(6)); };
   if (name == "member" && (is_large || (has_large_values_ && rng_.chance(0.3))))
-    return fmt::format("{:m<{}}", rng_.below(2 * kLargeMembers), kLargeMemberBytes);
-  if (name == "member") return {letter()};
+    return has_numbers_as_members_ ? std::to_string(INT64_MAX - rng_.below(2 * kLargeMembers))
+                                   : fmt::format("{:m<{}}", rng_.below(2 * kLargeMembers), kLargeMemberBytes);
+  if (name == "member") return has_numbers_as_members_ ? std::to_string(letter() - 'c') : std::string{letter()};
   if (name == "text") return std::string(has_large_values_ && rng_.chance(0.2) ? 17'000 : rng_.between(1, 9), letter());
   if (name == "value")
     return rng_.chance(0.5) ? std::to_string(rng_.below(1'000)) : fmt::format("v{}", rng_.below(1'000));

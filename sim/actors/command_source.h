@@ -55,7 +55,8 @@ class CommandSource {
   const std::string prefix_;
   const bool has_large_values_;
   Rng rng_;
-  std::map<std::string, std::string> keys_;  // by group and number
+  const bool has_numbers_as_members_ = Rng(rng_).chance(0.3);  // their pages are packed
+  std::map<std::string, std::string> keys_;                    // by group and number
   uint64_t names_given_ = 0;
 };
 

@@ -210,6 +210,7 @@ struct Load {
   std::optional<WallMillis> deadline;
   std::string_view contents;  // as Aspect::kContents returns them
   bool is_fragment = false;   // the contents end anywhere, and the next piece continues them. From cluster version 4 on
+  uint32_t zeros = 0;         // a string has so many before the contents. Likewise, and never in a fragment
 };
 
 // A command of src/types, as that library has parsed it. The result's value is a types::Answer.

@@ -9,6 +9,7 @@
 #include "api/command_scope.h"
 #include "api/elements.h"
 #include "api/limits.h"
+#include "api/request_format.h"
 #include "base/codec.h"
 #include "base/fields.h"
 #include "base/format_versions.h"
@@ -17,58 +18,9 @@
 namespace flux::api {
 namespace {
 
-constexpr uint8_t kAllOrNothing = 1;
-constexpr uint8_t kHasSession = 2;
-constexpr uint8_t kHasKeyspace = 4;  // not the default one
-constexpr uint8_t kHasOrigin = 8;
-constexpr uint8_t kOriginIsBlind = 16;  // it does not see the log
-constexpr uint8_t kHasBranches = 32;
-constexpr uint8_t kHasTrace = 64;
-constexpr uint8_t kHasScripts = 128;
+using namespace request_format;
 
 constexpr size_t kSizeBytes = 4;
-
-// Stored in logs: never change or reuse a number. 11 is not used.
-enum class Op : uint8_t {
-  kPut = 1,
-  kDelete = 2,
-  kIncrement = 3,
-  kIncrementFloat = 4,
-  kAppend = 5,
-  kSetRange = 6,
-  kSetExpiry = 7,
-  kCopy = 8,
-  kDeleteAll = 9,
-  kExpireDue = 10,
-  kOpenSession = 12,
-  kCloseSession = 13,
-  kControl = 14,
-  kShardChange = 15,
-  kDeleteRange = 16,
-  kOpenSessionOfKey = 17,
-  kCompare = 18,
-  kLook = 19,
-  kHashPut = 20,
-  kHashDelete = 21,
-  kHashIncrement = 22,
-  kSetBits = 23,
-  kCombineBits = 24,
-  kRestore = 25,
-  kCompareAndSkip = 30,
-  kScript = 31,
-  kKillScript = 32,
-  kEffects = 33,
-  kCompareSince = 34,
-  kLoad = 35,
-  kRun = 36,
-  kOperation = 37,
-  kTxnStep = 38,
-  kUseKeyspace = 39,
-  kOffer = 40,
-  kMixedRun = 41,
-  kLink = 42,
-  kLoadFragment = 43,
-};
 
 // The cluster version of each value that a byte can have, so that decoding does not search the table.
 using VersionsByByte = std::array<ClusterVersion, 256>;
@@ -227,7 +179,9 @@ void encode_command(Encoder& e, const Command& command) {
                    encode_expiry(e, c.expiry);
                  },
                  [&](const Load& c) {
-                   op(c.is_fragment ? Op::kLoadFragment : Op::kLoad), load_fields(c, FieldWriter(e.out()));
+                   op(c.is_fragment ? Op::kLoadFragment : c.zeros != 0 ? Op::kLoadAfterZeros : Op::kLoad);
+                   if (!c.is_fragment && c.zeros != 0) e.u32(c.zeros);
+                   load_fields(c, FieldWriter(e.out()));
                  },
                  [&](const DeleteAll&) { op(Op::kDeleteAll); },
                  [&](const DeleteRange& c) {
@@ -394,6 +348,12 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
     case Op::kLoadFragment:
       load_fields(command.emplace<Load>(Load{.is_fragment = static_cast<Op>(op) == Op::kLoadFragment}), FieldReader(d));
       return {};
+    case Op::kLoadAfterZeros: {
+      Load& c = command.emplace<Load>(Load{.zeros = d.u32()});
+      if (c.zeros == 0) d.fail();
+      load_fields(c, FieldReader(d));
+      return {};
+    }
     case Op::kDeleteAll:
       command = DeleteAll{};
       return {};

@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <array>
 
 #include "api/key_text.h"
 #include "api/request_codec.h"
@@ -27,6 +28,32 @@ constexpr int kBrokenMax = 10;
 size_t pieces_under_way_max(size_t bytes) {
   return bytes < 512_KiB ? 2 : std::max<size_t>(2, kUnderWayBytes / std::max<size_t>(bytes, 1_MiB));
 }
+
+// Leaves the long rows of zeros out of the pieces of a string, so that a sparse bitmap costs what its bits do.
+class Gaps {
+ public:
+  // Takes the zeros from both ends of a piece. Returns the number of all that are before the rest, which may be empty.
+  uint32_t cut(std::string_view& piece, bool is_last) {
+    const size_t first = zeros_at_front(piece);
+    if (first == piece.size() && !is_last) return zeros_ += std::exchange(piece, {}).size(), 0;
+    const size_t before = first >= kGapBytesMin ? first : 0;
+    const size_t last = is_last ? 0 : piece.size() - 1 - piece.find_last_not_of('\0');
+    const size_t after = last >= kGapBytesMin ? last : 0;
+    piece = piece.substr(before, piece.size() - before - after);
+    return static_cast<uint32_t>(std::exchange(zeros_, after) + before);
+  }
+
+ private:
+  static constexpr size_t kGapBytesMin = 512;
+  static size_t zeros_at_front(std::string_view bytes) {
+    static constexpr std::array<char, kGapBytesMin> kZeros{};
+    size_t count = 0;
+    while (bytes.substr(count).starts_with(std::string_view(kZeros.data(), kZeros.size()))) count += kZeros.size();
+    return std::min(bytes.find_first_not_of('\0', count), bytes.size());
+  }
+
+  size_t zeros_ = 0;  // that no piece has told yet
+};
 
 Status check_restoring(const api::LoadCounts& counts) {
   if (!counts.contains(api::Load::Outcome::kNotRestoring)) return {};
@@ -90,15 +117,25 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
   for (int broken = 0; broken < kBrokenMax; ++broken) {
     Result<api::Load::Outcome> outcome = kStaged;
     std::optional<Status> gathered;
+    Gaps gaps;
+    bool is_first = true;
     const auto send = [&](api::ValueType type, std::string_view contents, bool is_last) {
       load.type = type;
       const bool fits_log = load.key.size() + contents.size() + kLoadOverheadBytes <= api::kRequestBytesMax;
+      const bool is_whole = std::exchange(is_first, false) && is_last;
+      uint32_t zeros = 0;
+      if (type == api::ValueType::kString && !is_whole && target_.version() >= kVersion4) {
+        zeros = gaps.cut(contents, is_last);
+        if (contents.empty() && !is_last) return true;
+      }
       do {
         load.contents = fits_log ? contents : contents.substr(0, kFragmentBytes);
         contents.remove_prefix(load.contents.size());
         load.is_fragment = !contents.empty();
+        load.zeros = load.is_fragment ? 0 : zeros;
         load.is_last = is_last && !load.is_fragment;
-        if (load.piece == 0 && load.is_last) return gathered = gather(load, encoded_key), false;
+        // The loads of one request share a record of a feed, which gives each string with its zeros.
+        if (load.piece == 0 && load.is_last && load.zeros == 0) return gathered = gather(load, encoded_key), false;
         if (load.piece == 0) load.attempt = target_.connection().entropy();
         outcome = send_piece(load);
         ++load.piece;

@@ -25,6 +25,7 @@ Result<ctrl::State> Target::state(Micros patience) const {
   for (const MonoTime until = connection_.now() + patience;; connection_.sleep(Millis(100))) {
     FLUX_TRY(const std::string bytes, call(api::GetState{}, patience));
     FLUX_TRY(ctrl::State state, ctrl::decode_state(bytes));
+    version_ = state.version;
     for (const auto& [keyspace, open] : state.upkeep.imports) {
       if (open.id == import_) import_steps_ = state.upkeep.import_steps;
     }

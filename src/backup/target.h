@@ -19,6 +19,8 @@ class Target {
   Connection& connection() const { return connection_; }
   // `patience`: for how long to try.
   Result<ctrl::State> state(Micros patience = kPatience) const;
+  // The cluster version in the newest result of state(); version 0 before the first.
+  ClusterVersion version() const { return version_; }
   Status submit(ctrl::CommandBody command) const;
   Result<uint64_t> count(api::KeyspaceRef keyspace) const;
   // Returns the keyspace of this name, which is made like `model` if there is none.
@@ -46,6 +48,7 @@ class Target {
 
   Connection& connection_;
   const uint32_t import_;
+  mutable std::atomic<ClusterVersion> version_ = kVersion0;
   mutable std::atomic<uint64_t> import_steps_ = 0;  // of a state in which the import was open
 };
 

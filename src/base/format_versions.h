@@ -100,7 +100,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kValueType, 6, 6, kVersion3},            // etcd store
 
     {Numbering::kSealedFile, 4, 4, kVersion4},           // a pinned identity
-    {Numbering::kOperation, 42, 43, kVersion4},          // link of a chain, fragment of a load
+    {Numbering::kOperation, 42, 44, kVersion4},          // link of a chain, fragment of a load, load after zeros
     {Numbering::kControllerCommand, 55, 55, kVersion4},  // recover behind groups
     {Numbering::kTxnEffect, 8, 10, kVersion4},           // patches
 });

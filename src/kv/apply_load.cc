@@ -6,7 +6,7 @@
 #include "base/fields.h"
 #include "kv/collection_format.h"
 #include "kv/executor.h"
-#include "types/value.h"
+#include "types/byte_string.h"
 
 namespace flux::kv {
 namespace {
@@ -90,8 +90,10 @@ Status Executor::apply_load(const api::Load& command, Version version, api::Comm
   }
   if (command.is_fragment && (command.is_last || command.contents.empty()))
     return invalid_argument("a fragment of a value must have bytes, and another piece after it");
+  if (command.zeros != 0 && command.type != api::ValueType::kString)
+    return invalid_argument("only a string can be loaded with a gap");
   encode_key(command.key);
-  if (command.piece != 0 || !command.is_last) return load_piece(command, version, result);
+  if (command.piece != 0 || !command.is_last || command.zeros != 0) return load_piece(command, version, result);
   FLUX_TRY(const Current now, current(key_));
   if (const auto obstacle = obstacle_to(command, now)) return tell(result, *obstacle);
   if (command.type != api::ValueType::kString) {
@@ -157,6 +159,10 @@ Status Executor::load_piece(const api::Load& command, Version version, api::Comm
   const bool has_head = is_ours && (joined.empty() || !before.value.empty());
   const std::unique_ptr<types::Value> value =
       types::Value::open(command.type, context, key_, has_head ? &before : nullptr);
+  if (command.zeros != 0) {
+    auto& string = static_cast<types::String&>(*value);
+    string.write(string.size() + command.zeros, {});
+  }
   value->import_piece(joined.empty() ? command.contents : joined);
   FLUX_RETURN_IF_ERROR(context.failure);
   const std::optional<Record> built = value->finish();

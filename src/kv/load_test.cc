@@ -128,6 +128,22 @@ TEST_F(LoadTest, fragments_join_the_next_piece_and_leave_nothing) {
   EXPECT_EQ(parts(), 201U);
 }
 
+TEST_F(LoadTest, zeros_before_a_piece_are_part_of_its_string) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion4}));
+  const auto loaded = [&] { return group.run(api::Delete{.key = key, .return_old = true}).value; };
+  EXPECT_EQ(load({.contents = "a", .zeros = 2}), kStored);
+  EXPECT_EQ(loaded(), std::string("\0\0a", 3));
+  EXPECT_EQ(load({.is_last = false, .contents = "a", .zeros = 100'000}), kStaged);
+  EXPECT_EQ(load({.is_last = false, .contents = "a", .zeros = 100'000}), kStaged) << "it came twice";
+  EXPECT_EQ(load({.piece = 1, .zeros = 50'000}), kStored);
+  EXPECT_EQ(parts(), 1U);
+  EXPECT_EQ(loaded(), std::string(100'000, '\0') + 'a' + std::string(50'000, '\0'));
+  EXPECT_EQ(group.run(api::Load{.key = key, .zeros = UINT32_MAX}).code, ErrorCode::kTooLarge);
+  EXPECT_EQ(group.run(api::Load{.key = key, .type = api::ValueType::kSet, .zeros = 1}).code,
+            ErrorCode::kInvalidArgument);
+  EXPECT_EQ(std::pair(group.count(), parts()), (std::pair<uint64_t, uint64_t>(0, 0)));
+}
+
 TEST_F(LoadTest, only_version_4_stores_an_element_in_segments) {
   const std::string large(api::kValueBytesMax + 1, 'v');
   const api::Load list{.mode = Mode::kReplace, .type = api::ValueType::kList};

@@ -3,6 +3,7 @@
 
 #include <bit>
 #include <deque>
+#include <map>
 #include <set>
 
 #include "engine/testing/engine_fixture.h"
@@ -149,6 +150,85 @@ TEST_F(TypesTest, a_scan_of_a_set_finds_each_member_that_stays_while_the_set_gro
     for (const std::string& each : call({"spop", "s", number({"scard", "s"}) > 30 ? "29" : "1"})) popped.insert(each);
   }
   EXPECT_EQ(popped, std::multiset<std::string>(all.begin(), all.end()));
+}
+
+TEST_F(TypesTest, collections_of_numbers_equal_their_models_whatever_else_they_get) {
+  const Line odd = {"0",
+                    "-0",
+                    "007",
+                    "+1",
+                    "1.5",
+                    "",
+                    "9223372036854775807",
+                    "-9223372036854775808",
+                    "9223372036854775808",
+                    std::string(300, '1'),
+                    std::string("\0\1\0\1\0", 5) + std::string(300, '7')};
+  const Line scores = {"0", "1", "-3", "0.5", "1700000000000", "inf", "-inf"};
+  for (int round = 0; round < 12; ++round) {
+    ASSERT_TRUE(round != 1 || group.did(SetVersion{kVersion4}));
+    std::deque<std::string> list;
+    std::set<std::string> set;
+    std::map<std::string, std::string> scored;
+    const uint64_t range = uint64_t{1} << rng.between(4, 62);
+    for (uint64_t step = rng.below(1'200); step > 0; --step) {
+      std::string one = to_string(static_cast<int64_t>(rng.below(range) - range / 4));
+      if (round % 3 == 0 && rng.chance(0.01)) one = odd[rng.below(odd.size())];
+      if (rng.chance(0.2) && !list.empty()) {
+        ASSERT_EQ(call({"lpop", "l"}).at(0), one = list.front());
+        list.pop_front();
+        ASSERT_EQ(number({"srem", "s", one}), set.erase(one));
+        ASSERT_EQ(number({"zrem", "z", one}), scored.erase(one));
+        continue;
+      }
+      list.push_back(one);
+      ASSERT_EQ(number({"rpush", "l", one}), list.size());
+      ASSERT_EQ(number({"sadd", "s", one}), set.insert(one).second);
+      call({"zadd", "z", scored[one] = scores[rng.below(scores.size())], one});
+    }
+    EXPECT_EQ(call({"lrange", "l", "0", "-1"}), Line(list.begin(), list.end()));
+    const Line members = call({"smembers", "s"});
+    EXPECT_EQ(std::multiset(members.begin(), members.end()), std::multiset(set.begin(), set.end()));
+    EXPECT_EQ(number({"zcard", "z"}), scored.size());
+    for (const auto& [member, score] : scored)
+      ASSERT_EQ(std::stod(call({"zscore", "z", member}).at(0)), std::stod(score));
+    group.expect_replicas_agree();
+    for (const char* const key : {"l", "s", "z"}) group.run(api::Delete{.key = key});
+  }
+}
+
+TEST_F(TypesTest, from_version_4_on_a_number_takes_about_the_bytes_of_its_bits) {
+  const auto bytes_of_each = [&](const std::string& command, size_t count) {
+    for (size_t i = 0; i < count; ++i) {
+      Line line = {command, "k", to_string(100'000 + i)};
+      if (command == "zadd") line.insert(line.begin() + 2, to_string(i));
+      call(line);
+    }
+    size_t bytes = 0;
+    for (const engine::Family family : {engine::Family::kData, engine::Family::kParts}) {
+      for (const auto it = group.engine().iterate(family, {}, {}); it->valid(); it->next()) bytes += it->value().size();
+    }
+    group.run(api::Delete{.key = "k"});
+    return bytes / count;
+  };
+  ASSERT_TRUE(group.did(SetVersion{kVersion3}));
+  EXPECT_EQ(bytes_of_each("rpush", 100), 8U);
+  ASSERT_TRUE(group.did(SetVersion{kVersion4}));
+  for (const size_t count : {100U, 3'000U}) EXPECT_EQ(bytes_of_each("rpush", count), 3U);
+  for (const size_t count : {100U, 500U}) EXPECT_EQ(bytes_of_each("sadd", count), 3U);
+  EXPECT_LE(bytes_of_each("zadd", 128), 7U);
+}
+
+TEST_F(TypesTest, changes_of_packed_pages_leave_the_count_of_bytes_right) {
+  ASSERT_TRUE(group.did(SetVersion{kVersion4}));
+  for (int i = 0; i < 400; ++i) call({"sadd", "s", to_string(100'000 + i)});
+  const auto add_and_remove = [&] {
+    for (int i = 0; i < 100; ++i) call({"sadd", "s", to_string(i)}), call({"srem", "s", to_string(i)});
+    return ask("s", {api::Aspect::kMemory});
+  };
+  const std::string first = add_and_remove();
+  EXPECT_EQ(add_and_remove(), first);
+  keeps_parts = true;
 }
 
 TEST_F(TypesTest, from_version_4_on_a_rough_trim_keeps_few_large_entries) {

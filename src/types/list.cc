@@ -61,8 +61,9 @@ void List::import_piece(std::string_view contents) {
 
 std::optional<Record> List::finish() {
   const uint64_t count = size();
-  pages.flush();
-  return count > 0 ? std::optional(make_record(kType, count, {})) : std::nullopt;
+  // A page is packed when it is split. So the pages at the ends, which change with each command, stay unpacked.
+  pages.flush(pages.has_added() ? Page::Items::kNumbers : Page::Items::kAny);
+  return count > 0 ? std::optional(make_record(kType, count, {}, Page::Items::kNumbers)) : std::nullopt;
 }
 
 }  // namespace flux::types

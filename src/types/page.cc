@@ -1,11 +1,75 @@
 #include "types/page.h"
 
-namespace flux::types {
+#include <charconv>
 
-bool Page::is_well_formed() const {
+#include "base/text.h"
+
+namespace flux::types {
+namespace {
+
+constexpr size_t kPackedScoreBytes = sizeof(uint64_t);
+
+char* put_varint(char* out, uint64_t value) {
+  for (; value >= 0x80; value >>= 7) *out++ = static_cast<char>(value | 0x80);
+  *out++ = static_cast<char>(value);
+  return out;
+}
+
+}  // namespace
+
+bool Page::open() {
   if (bytes_.empty()) return true;
+  const auto items = static_cast<Items>(level());
+  if (items == Items::kNumbers || items == Items::kScoredNumbers) return unpack(items == Items::kScoredNumbers);
   return bytes_.size() >= ends_at() && size() > 0 && bytes_.size() >= ends_at() + 2 * size() &&
          bytes_.size() <= kBytesMax;
+}
+
+bool Page::unpack(bool has_scores) {
+  const std::string packed = std::exchange(bytes_, {});
+  // Each varint ends with the only byte that lacks the highest bit, and each of its bytes gives up to four characters.
+  const auto varints = std::ranges::count_if(packed, [](char byte) { return (byte & 0x80) == 0; });
+  const size_t count = static_cast<size_t>(varints) / (has_scores ? 2 : 1);
+  if (count == 0 || packed.size() > kBytesMax) return false;
+  bytes_.resize(header_bytes(0) + count * (2 + (has_scores ? kPackedScoreBytes : 0)) + 4 * packed.size());
+  char* const ends = bytes_.data() + header_bytes(0);
+  char* const first = ends + 2 * count;
+  char* next = first;
+  Decoder decoder(std::string_view(packed).substr(1));
+  for (size_t i = 0; i < count; ++i) {
+    if (has_scores) put_fixed_at(next, decoder.varint()), next += kPackedScoreBytes;
+    const uint64_t zigzag = decoder.varint();
+    next = std::to_chars(next, bytes_.data() + bytes_.size(), static_cast<int64_t>(zigzag >> 1 ^ -(zigzag & 1))).ptr;
+    put_fixed_at(ends + 2 * i, static_cast<uint16_t>(next - first));
+  }
+  bytes_.resize(static_cast<size_t>(next - bytes_.data()));
+  set_size(count);
+  return decoder.ok() && decoder.done() && bytes_.size() <= kBytesMax;
+}
+
+bool Page::append_packed(Items items, std::string& out) const {
+  if (items == Items::kAny || bytes_.empty() || level() != 0) return false;
+  const size_t skipped = items == Items::kScoredNumbers ? kPackedScoreBytes : 0;
+  const auto number_of = [skipped](Item each) {
+    return each.is_cut || each.bytes.size() < skipped ? std::nullopt : parse_integer(each.bytes.substr(skipped));
+  };
+  if (!number_of(item(0))) return false;
+  const size_t before = out.size(), count = size();
+  // No number grows, and a score grows by its end at most.
+  out.resize(before + bytes_.size());
+  char* next = out.data() + before;
+  *next++ = static_cast<char>(items);
+  for (size_t i = 0; i < count; ++i) {
+    const Item each = item(i);
+    const std::optional<int64_t> number = number_of(each);
+    // The items of a damaged page may overlap.
+    if (!number || static_cast<size_t>(out.data() + out.size() - next) < each.bytes.size() + 2)
+      return out.resize(before), false;
+    if (skipped != 0) next = put_varint(next, get_fixed_at<uint64_t>(each.bytes.data()));
+    next = put_varint(next, static_cast<uint64_t>(*number) << 1 ^ static_cast<uint64_t>(*number >> 63));
+  }
+  out.resize(static_cast<size_t>(next - out.data()));
+  return true;
 }
 
 // `by` may be the complement of a negative distance.

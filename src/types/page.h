@@ -2,6 +2,11 @@
 //
 //   page  level (1) | count (2) | [total (6) | loose (2): if level > 0] | the end of each item (2) | the items
 //
+//   page of numbers  0x80 | for each item: the number that its digits spell (zigzag varint)
+//                    0x81 | for each item: its first 8 bytes, little endian (varint) | the number of its other ones
+//
+// From cluster version 4 on, a page of level 0 may be stored as one of numbers. It is unpacked when it is read.
+//
 // The highest bit of an end marks an item that is cut. No bytes at all are an empty page of level 0. Damaged bytes give
 // wrong items, but no access outside the page.
 #pragma once
@@ -37,10 +42,16 @@ class Page {
   Page() = default;
   explicit Page(uint8_t level) : bytes_(header_bytes(level), '\0') { bytes_[0] = static_cast<char>(level); }
 
-  // The stored form. Call is_well_formed() after setting it.
+  // What the items of a page may be.
+  enum class Items : uint8_t { kAny = 0, kNumbers = 0x80, kScoredNumbers = 0x81 };
+
+  // The stored form. Call open() after setting it.
   std::string& bytes() { return bytes_; }
   const std::string& bytes() const { return bytes_; }
-  bool is_well_formed() const;
+  // Unpacks a page of numbers. Returns whether the page is well formed.
+  bool open();
+  // Appends the page as one of numbers. Returns false, and appends nothing, unless all items are such.
+  bool append_packed(Items items, std::string& out) const;
 
   uint8_t level() const { return bytes_.empty() ? 0 : static_cast<uint8_t>(bytes_[0]); }
   size_t size() const { return bytes_.empty() ? 0 : get_fixed_at<uint16_t>(bytes_.data() + 1); }
@@ -81,6 +92,7 @@ class Page {
     const size_t end = items == 0 ? 0 : raw_end(items - 1) & kBytesMax;
     return std::min(ends_at() + 2 * size() + end, bytes_.size());
   }
+  bool unpack(bool has_scores);
   void shift_ends(size_t first, size_t by);
   void set_size(size_t size) { put_fixed_at(bytes_.data() + 1, static_cast<uint16_t>(size)); }
 

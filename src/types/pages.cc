@@ -31,7 +31,7 @@ std::string_view Pages::load(const Record& record, const CollectionHead& head) {
   const std::string_view state = decoder.bytes();
   root_.bytes().reserve(decoder.remaining() + 64);
   root_.bytes() = decoder.raw(decoder.remaining());
-  if (!decoder.ok() || !root_.is_well_formed()) root_ = {}, fail_as_damaged();
+  if (!decoder.ok() || !root_.open()) root_ = {}, fail_as_damaged();
   return state;
 }
 
@@ -79,6 +79,7 @@ Pages::Part* Pages::find_known(uint64_t number) {
 Pages::Part& Pages::add_known(uint64_t number) {
   if (first_count_ == first_known_.size()) return later_known_[number];
   first_numbers_[first_count_] = number;
+  first_known_[first_count_].is_rest = false;
   return first_known_[first_count_++];
 }
 
@@ -88,15 +89,15 @@ Pages::Part& Pages::fetch(uint64_t number) {
   Part& part = add_known(number);
   if (parts_ > 0) part.page.bytes().reserve(kPageCapacity);
   get(number, part.page.bytes());
+  if (!part.page.open()) part.page = {}, fail_as_damaged();
   part.stored_bytes = part.page.bytes().size();
-  if (!part.page.is_well_formed()) part.page = {}, fail_as_damaged();
   return part;
 }
 
 const Page& Pages::peek(uint64_t number, Page& scratch) {
   if (const Part* const known = find_known(number)) return known->page;
   get(number, scratch.bytes());
-  if (!scratch.is_well_formed()) scratch = {}, fail_as_damaged();
+  if (!scratch.open()) scratch = {}, fail_as_damaged();
   return scratch;
 }
 
@@ -113,6 +114,7 @@ Page& Pages::change(uint64_t number) {
 
 uint64_t Pages::add(Page page) {
   const uint64_t number = next_++;
+  has_added_ = true;
   note_changed(number, add_known(number)) = std::move(page);
   return number;
 }
@@ -139,7 +141,7 @@ Item Pages::keep(std::string_view element, Cutting cutting, uint32_t place, std:
        at += step) {
     Page rest;
     rest.bytes() = element.substr(at, step);
-    add(std::move(rest));
+    find_known(add(std::move(rest)))->is_rest = true;
   }
   Encoder(buffer).u32(static_cast<uint32_t>(element.size()) | (has_segments ? kHasSegments : 0));
   Encoder(buffer).u32(place);
@@ -194,7 +196,12 @@ void Pages::release(Item item) {
   });
 }
 
-void Pages::flush() {
+Page::Items Pages::packable(Page::Items items) const {
+  return context_->store.cluster_version() >= kVersion4 ? items : Page::Items::kAny;
+}
+
+void Pages::flush(Page::Items items) {
+  std::string packed;
   for (const auto& [number, part] : changed_) {
     const std::string& bytes = part->page.bytes();
     const bool was_stored = part->stored_bytes > 0;
@@ -208,12 +215,14 @@ void Pages::flush() {
     if (!was_stored) ++parts_;
     if (!was_stored && (number >= kIndexed || number < kFirstNumber)) ++next_;  // for Summary::parts_ever
     context_->work_bytes += bytes.size();
-    context_->store.put_page(key_, part_key(number), bytes);
+    packed.clear();
+    const bool is_packed = !part->is_rest && part->page.append_packed(packable(items), packed);
+    context_->store.put_page(key_, part_key(number), is_packed ? packed : bytes);
     // Pages that have got so much do not resume.
     if (bytes.size() >= kSegmentBytes) std::string().swap(part->page.bytes());
   }
   changed_.clear();
-  is_root_changed_ = false;
+  is_root_changed_ = has_added_ = false;
 }
 
 bool Pages::may_resume() const {
@@ -236,13 +245,13 @@ uint8_t Pages::largest_to_store() const {
   return std::min(largest_, static_cast<uint8_t>(std::bit_width(bytes_ + root_.bytes().size())));
 }
 
-void Pages::append_to_head(std::string& head, std::string_view state) const {
+void Pages::append_to_head(std::string& head, std::string_view state, Page::Items items) const {
   head.reserve(head.size() + state.size() + root_.bytes().size() + 24);
   Encoder encoder(head);
   encoder.u8(largest_to_store());
   if (has_parts() || is_shared_) encoder.varint(parts_), encoder.varint(next_), encoder.varint(bytes_);
   encoder.bytes(state);
-  encoder.raw(root_.bytes());
+  if (!root_.append_packed(packable(items), head)) encoder.raw(root_.bytes());
 }
 
 }  // namespace flux::types

@@ -67,14 +67,17 @@ class Pages {
   static size_t size_of(Item item);
   static uint32_t place_of(Item cut);
 
-  // Writes the changed parts. Until resume(), only the members below may be called then.
-  void flush();
+  // Whether add() was called since the last flush().
+  bool has_added() const { return has_added_; }
+  // Writes the changed parts. Until resume(), only the members below may be called then. A page that has only such
+  // `items` is packed, which each command that uses it pays for. The counts of bytes are those of unpacked pages.
+  void flush(Page::Items items = Page::Items::kAny);
   bool has_parts() const { return parts_ > 0; }
   std::string_view generation() const {
     return std::string_view(prefix_).substr(home_bytes_, prefix_bytes_ - home_bytes_);
   }
   uint64_t bytes() const { return bytes_; }
-  void append_to_head(std::string& head, std::string_view state) const;
+  void append_to_head(std::string& head, std::string_view state, Page::Items items = Page::Items::kAny) const;
   // Whether the collection is spread, has no changes that flush() has not written, and takes little memory.
   bool may_resume() const;
   // Prepares the pages for another command, as if they were loaded again. REQUIRES: may_resume().
@@ -94,9 +97,11 @@ class Pages {
     Page page;
     size_t stored_bytes = 0;
     bool is_changed = false;
+    bool is_rest = false;  // of a new element, so its bytes are no page
   };
   void adopt(std::string_view generation);
   uint8_t largest_to_store() const;
+  Page::Items packable(Page::Items items) const;
   Part* find_known(uint64_t number);
   // REQUIRES: the part is not known.
   Part& add_known(uint64_t number);
@@ -116,6 +121,7 @@ class Pages {
   size_t home_bytes_ = 0;
   bool is_shared_ = false;
   bool is_root_changed_ = false;
+  bool has_added_ = false;
   uint8_t largest_ = 0;  // elements have fewer than 2^largest_ bytes
   uint64_t parts_ = 0;
   uint64_t next_ = kFirstNumber;

@@ -91,9 +91,11 @@ void Set::import_piece(std::string_view contents) {
 }
 
 std::optional<Record> Set::finish() {
-  pages.flush();
+  // Redis needs much more memory for a larger set, so speed matters more there.
+  const Page::Items items = size_ <= kSortedMax ? Page::Items::kNumbers : Page::Items::kAny;
+  pages.flush(items);
   if (size_ == 0) return std::nullopt;
-  return make_record(kType, size_, pages.has_parts() ? members_.state() : std::string());
+  return make_record(kType, size_, pages.has_parts() ? members_.state() : std::string(), items);
 }
 
 }  // namespace flux::types

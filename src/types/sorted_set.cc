@@ -150,9 +150,11 @@ void SortedSet::import_piece(std::string_view contents) {
 // An index always has parts.
 std::optional<Record> SortedSet::finish() {
   const uint64_t count = size();
-  pages.flush();
+  const Page::Items items = is_indexed_ ? Page::Items::kAny : Page::Items::kScoredNumbers;
+  pages.flush(items);
   if (count == 0) return std::nullopt;
-  return make_record(kType, count, pages.has_parts() ? write_fields(is_indexed_) + index_.state() : std::string());
+  return make_record(kType, count, pages.has_parts() ? write_fields(is_indexed_) + index_.state() : std::string(),
+                     items);
 }
 
 }  // namespace flux::types

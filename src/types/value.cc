@@ -41,11 +41,11 @@ void Collection::resume(Context& context, std::string_view encoded_key) {
   head_.clear();
 }
 
-Record Collection::make_record(api::ValueType type, uint64_t count, std::string_view state) {
+Record Collection::make_record(api::ValueType type, uint64_t count, std::string_view state, Page::Items items) {
   const bool is_spread = pages.has_parts();
   append_head(head_,
               {.count = count, .bytes = pages.bytes(), .body = is_spread ? pages.generation() : std::string_view()});
-  pages.append_to_head(head_, state);
+  pages.append_to_head(head_, state, items);
   return {.value = head_, .type = type, .is_spread = is_spread};
 }
 

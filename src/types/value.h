@@ -71,8 +71,9 @@ class Collection : public Value {
   // What make_record() was given. The state is valid only during the constructor of the type.
   uint64_t stored_count() const { return stored_count_; }
   std::string_view stored_state() const { return stored_state_; }
-  // REQUIRES: the pages are flushed.
-  Record make_record(api::ValueType type, uint64_t count, std::string_view state);
+  // `items`: see Pages::flush(). REQUIRES: the pages are flushed.
+  Record make_record(api::ValueType type, uint64_t count, std::string_view state,
+                     Page::Items items = Page::Items::kAny);
 
   mutable Pages pages;
 

@@ -2,6 +2,7 @@
 import contextlib
 import datetime
 import os
+import random
 import resource
 import signal
 import threading
@@ -328,3 +329,23 @@ def test_one_file_has_the_settings_of_all_commands():
         assert "backup" in fluxkv("backup", "list", "--config", config)
         config.write_text("kep: 3d\n")
         assert "keep" in fluxkv("backup", "list", "--config", config, code=2)
+
+
+def test_a_restore_of_sparse_bitmaps_writes_about_their_bits():
+    chance = random.Random(1)
+    with Cluster(1) as source, Cluster(1) as target, Repository() as repository:
+        client = client_of(source)
+        for number in range(10):
+            client.setbit(f"far{number}", 100_000_000, number % 2)
+        for number in range(30):
+            for _ in range(chance.randrange(1, 8)):
+                offset = chance.randrange(4) * 80 * 1024 + chance.choice((0, 1, 511, 512, 513, 40_000, 81_919))
+                client.setrange(f"mixed{number}", offset, chance.choice((b"\0", b"a", b"\0b\0", bytes(600) + b"c")))
+        repository.create(source)
+        with open(f"/proc/{target.nodes[0].process.pid}/io") as counts:
+            before = dict(line.split(": ") for line in counts)
+            repository.restore(target, "--yes")
+            counts.seek(0)
+            after = dict(line.split(": ") for line in counts)
+        assert int(after["wchar"]) - int(before["wchar"]) < 1 << 20, (before, after)
+        assert all(client_of(target).get(key) == client.get(key) for key in client.keys())

@@ -1,11 +1,32 @@
+#include "api/request_codec.h"
 #include "api/survey.h"
 #include "ctrl/command.h"
 #include "kv/patch.h"
 #include "kv/txn_step.h"
 #include "node/storage/identity.h"
 #include "samples.h"
+#include "types/page.h"
 
 namespace flux::golden {
+
+namespace {
+
+std::string load_after_zeros() {
+  const api::Command load = api::Load{.key = "k", .contents = "v", .zeros = 1'000};
+  std::string request;
+  FLUX_CHECK(api::append_request(request, {.commands = {&load, 1}}).ok());
+  return request;
+}
+
+std::string page_of_numbers(types::Page::Items items, const std::string& score) {
+  types::Page page;
+  for (const char* const number : {"0", "-1", "100000"}) page.insert(page.size(), {score + number});
+  std::string packed;
+  FLUX_CHECK(page.append_packed(items, packed));
+  return packed;
+}
+
+}  // namespace
 
 Samples samples_of_version_4() {
   return {
@@ -15,6 +36,9 @@ Samples samples_of_version_4() {
             ctrl::RecoverBehindGroups{{.timeline = {.id = api::TimelineId(3)}, .survivors = {NodeId(2)}, .groups = {}},
                                       {{GroupId(1), ConfigNum(9)}}}})},
       {"identity", node::encode_identity({.pinned = kVersion4})},
+      {"load/zeros", load_after_zeros()},
+      {"page/numbers", page_of_numbers(types::Page::Items::kNumbers, "")},
+      {"page/scored", page_of_numbers(types::Page::Items::kScoredNumbers, std::string("\xBF\xF0\0\0\0\0\0\0", 8))},
       {"report/trouble", write_fields(api::NodeReport{.trouble = {"text", {NodeId(2)}, {{"p:", 3}}}})},
       {"txn/effect/9", write_fields(kv::Effect{.kind = kv::Effect::Kind::kPatchPart,
                                                .key = "k",

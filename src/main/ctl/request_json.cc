@@ -116,6 +116,7 @@ class CommandDescriber {
   }
   json::object operator()(const api::Load& c) const {
     json::object out = on_key("load", c.key, {{"replace", c.mode == api::Load::Mode::kReplace}, {"piece", c.piece}});
+    if (c.zeros != 0) out["zeros_before"] = c.zeros;
     add_contents(out, c.type, c.contents);
     if (c.deadline) out["expires_at_ms"] = c.deadline->value();
     return out;
