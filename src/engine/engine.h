@@ -145,6 +145,8 @@ class Engine {
   Result<std::optional<std::string>> last_key(Family family, std::string_view low, std::string_view high);
   // Costs the same for a store of any size.
   virtual std::unique_ptr<Snapshot> snapshot() = 0;
+  // The same for a request of a client: its reads fill the caches, and count for waits_for_disk().
+  virtual std::unique_ptr<Snapshot> snapshot_to_read() { return snapshot(); }
   // The same for one pass, which costs the memory engine far less memory. `kept` counts the old values of changed keys
   // that the pass has yet to reach.
   virtual std::unique_ptr<SnapshotSource> snapshot_to_save(const std::shared_ptr<MemoryMeter>& /*kept*/) {
@@ -158,6 +160,11 @@ class Engine {
   virtual Status write_part(Batch&& batch) { return write(std::move(batch)); }
   // Like write_part() for one key, without a batch. Returns false if the change needs a batch.
   virtual bool put_now(Family family, std::string_view key, std::string_view value, Existed existed) = 0;
+  // Like put_now() for a value that is `front` followed by `rest`, where `rest` is the end of the view that get() has
+  // returned for the key. Returns false, and changes nothing, unless the engine can do that without a copy of `rest`.
+  virtual bool replace_front(Family, std::string_view /*key*/, std::string_view /*front*/, std::string_view /*rest*/) {
+    return false;
+  }
   // True while changes come faster than the disk takes them. Writers must pause then, or memory grows without a bound.
   virtual bool is_behind() const { return false; }
   // Does what is due without a write: keeps records that were read, seals a layer, gives memory back. Call it after

@@ -192,6 +192,37 @@ TEST_P(EngineModelTest, does_what_a_map_does) {
   }
 }
 
+TEST(MemoryEngine, replaces_the_front_of_a_value_that_nobody_else_sees) {
+  const std::unique_ptr<Engine> engine = make_memory_engine({});
+  const uint64_t empty_bytes = engine->data_bytes();
+  const std::string rest(5'000, 'v');
+  PinnedValue value;
+  const auto stored = [&] { return engine->get(Family::kData, "k", value).value() ? value.view() : "(none)"; };
+  const auto replace = [&](std::string_view front) {
+    const std::string before(stored());
+    const bool is_done = engine->replace_front(Family::kData, "k", front, stored().substr(before.size() - rest.size()));
+    EXPECT_EQ(stored(), is_done ? std::string(front) + rest : before);
+    return is_done;
+  };
+  ASSERT_TRUE(engine->put_now(Family::kData, "k", "old" + rest, Existed::kNo));
+  EXPECT_FALSE(engine->replace_front(Family::kData, "k", "new", rest)) << "these bytes are only equal";
+  for (const char* const front : {"new", "eight more!", "eight again", "two"}) EXPECT_TRUE(replace(front)) << front;
+  for (const char* const front : {"", "four", "sixteen bytes more."}) EXPECT_FALSE(replace(front)) << front;
+  {
+    const std::unique_ptr<Snapshot> snapshot = engine->snapshot();
+    EXPECT_FALSE(replace("new"));
+  }
+  {
+    const auto source = engine->snapshot_to_save(std::make_shared<MemoryMeter>());
+    EXPECT_FALSE(replace("new"));
+  }
+  EXPECT_TRUE(replace("eight more!"));
+  Batch batch;
+  batch.erase(Family::kData, "k");
+  ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  EXPECT_EQ(engine->data_bytes(), empty_bytes);
+}
+
 // Reads a source to its end, and calls `between` before each record.
 Model read_all(const SnapshotSource& source, const std::function<void()>& between) {
   Model found;

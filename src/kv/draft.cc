@@ -101,6 +101,8 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
       earliest_deadline_ = std::min(earliest_deadline_, *due);
     }
   }
+  if (old && record.value.data() == old->value.data() && replace_header(encoded_key, record)) [[unlikely]]
+    return;
   record_.clear();
   append_record(record_, record);
   const Existed existed = old ? Existed::kYes : Existed::kNo;
@@ -117,6 +119,16 @@ void Draft::store(std::string_view encoded_key, const Record& record, const std:
                 : batch_.put(Family::kData, encoded_key, record_, existed);
   has_put_data_ = true;
   if (!old) count(encoded_key, 1);
+}
+
+// The engine recognizes its own bytes, so the batch has no change of the key then.
+bool Draft::replace_header(std::string_view encoded_key, const Record& record) {
+  if (is_speculative_ || record.value.size() < 2_KiB) return false;
+  Record header = record;
+  header.value = {};
+  record_.clear();
+  append_record(record_, header);
+  return engine_.replace_front(Family::kData, encoded_key, record_, record.value);
 }
 
 void Draft::erase(std::string_view encoded_key, const Record& old, bool keeps_parts) {
@@ -225,26 +237,36 @@ Status Draft::erase_deadlines(std::string_view low, std::string_view high) {
     const engine::Batch::Change each = batch_.change(i);
     if (each.kind == engine::Batch::Kind::kPut && each.family == Family::kExpiry) fresh.emplace_back(each.key);
   }
-  const auto is_of_range = [&](std::string_view entry) { return is_within(entry.substr(8), low, high); };
   for (const std::string& entry : fresh) {
-    if (is_of_range(entry)) batch_.erase(Family::kExpiry, entry);
+    if (is_within(std::string_view(entry).substr(sizeof(uint64_t)), low, high)) batch_.erase(Family::kExpiry, entry);
   }
-  // A long row of entries is erased as a range, unless there may be fresh ones between them.
-  const size_t long_row = fresh.empty() ? 64 : SIZE_MAX;
+  return erase_stored_deadlines(low, high);
+}
+
+// The erasures pass the batch by, because the next lookup in it would index all of them without a pause.
+Status Draft::erase_stored_deadlines(std::string_view low, std::string_view high) {
+  constexpr size_t kLongRow = 64;  // of entries, which are erased as a range
   std::vector<std::string> row;
-  for (auto it = iterate_stored(Family::kExpiry, {}, {});; it->next()) {
+  engine::Batch piece;
+  for (auto it = engine_.iterate(Family::kExpiry, {}, {});; it->next()) {
     if (!meter().count()) return types::WorkMeter::stopped();
-    if (it->valid() && is_of_range(it->key())) {
-      if (row.size() < long_row) row.emplace_back(it->key());
+    const bool has_ended = !it->valid();
+    if (!has_ended && is_within(it->key().substr(sizeof(uint64_t)), low, high)) {
+      if (row.size() < kLongRow) row.emplace_back(it->key());
       continue;
     }
-    if (row.size() == long_row) {
-      batch_.erase_range(Family::kExpiry, row.front(), it->valid() ? it->key() : std::string_view());
+    if (has_ended) FLUX_RETURN_IF_ERROR(it->status());
+    if (row.size() == kLongRow) {
+      piece.erase_range(Family::kExpiry, row.front(), has_ended ? std::string_view() : it->key());
     } else {
-      for (const std::string& entry : row) batch_.erase(Family::kExpiry, entry);
+      for (const std::string& entry : row) piece.erase(Family::kExpiry, entry);
     }
     row.clear();
-    if (!it->valid()) return it->status();
+    if (has_ended || piece.size() >= portion(kPieceChanges, 4)) {
+      meter().count(4 * piece.size());
+      FLUX_RETURN_IF_ERROR(engine_.write_part(std::exchange(piece, {})));
+    }
+    if (has_ended) return {};
   }
 }
 

@@ -152,6 +152,8 @@ class Draft final : public types::Store {
   }
   Result<bool> get_of_snapshot(engine::Family family, std::string_view key, engine::PinnedValue& value);
   Status get_many_of_snapshot(std::span<engine::Lookup> lookups, size_t bytes_max);
+  // Stores a record whose value lies in the engine already. Returns false if that needs a copy.
+  bool replace_header(std::string_view encoded_key, const Record& record);
   Status write_batch_part();
   // Passes the batch to the engine in pieces, and counts that work.
   Status write_in_pieces();
@@ -194,6 +196,7 @@ class Draft final : public types::Store {
   Result<uint64_t> count_stored(std::string_view low, std::string_view high);
   // Removes the deadlines of the keys in a range from the expiry index.
   Status erase_deadlines(std::string_view low, std::string_view high);
+  Status erase_stored_deadlines(std::string_view low, std::string_view high);
   void begin();
   void reset_counts() {
     has_put_data_ = all_erased_ = false;

@@ -3,6 +3,7 @@
 #include <malloc.h>
 
 #include <algorithm>
+#include <cstddef>
 #include <cstdlib>
 #include <cstring>
 #include <new>
@@ -31,13 +32,19 @@ void* allocate(size_t bytes) {
 
 // A value that is too large for the arena. Copies of a leaf share it.
 struct Leaf::Blob {
+  // From this size on, a blob lies kFrontBytes after the start of its allocation, so that it can grow at its front.
+  static constexpr size_t kRoomFromBytes = 2'048;
+  static_assert(alignof(std::max_align_t) > kFrontBytes, "the address of a blob tells whether it has that room");
+
   std::atomic<uint32_t> references;
   uint32_t size;
 
   char* bytes() { return reinterpret_cast<char*>(this + 1); }
+  size_t room() const { return reinterpret_cast<uintptr_t>(this) & kFrontBytes; }
   static Blob* make(std::string_view value, MemoryMeter& meter) {
-    Blob* const blob =
-        new (allocate(sizeof(Blob) + value.size())) Blob{.references = 1, .size = static_cast<uint32_t>(value.size())};
+    const size_t room = value.size() >= kRoomFromBytes ? kFrontBytes : 0;
+    char* const memory = static_cast<char*>(allocate(room + sizeof(Blob) + value.size()));
+    Blob* const blob = new (memory + room) Blob{.references = 1, .size = static_cast<uint32_t>(value.size())};
     std::memcpy(blob->bytes(), value.data(), value.size());
     meter.add(sizeof(Blob) + value.size());
     return blob;
@@ -45,7 +52,7 @@ struct Leaf::Blob {
   void release(MemoryMeter& meter) {
     if (references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     meter.subtract(sizeof(Blob) + size);
-    std::free(this);
+    std::free(reinterpret_cast<char*>(this) - room());
   }
 };
 
@@ -271,6 +278,24 @@ Leaf::Put Leaf::put(uint64_t hash, std::string_view key, std::string_view value)
   count_ += 1;
   content_bytes_ += key.size() + value.size();
   return Put::kInserted;
+}
+
+bool Leaf::replace_front(uint64_t hash, std::string_view key, std::string_view front, std::string_view rest) {
+  const size_t at = find_slot(hash, key);
+  Blob* const old = at == slot_count_ ? nullptr : blob_at(place_of(slots_[at]));
+  if (old == nullptr || old->references.load(std::memory_order_acquire) != 1) return false;
+  const size_t old_size = old->size, size = front.size() + rest.size(),
+               least_size = old_size + old->room() - kFrontBytes;
+  if (rest.size() > old_size || rest.data() != old->bytes() + old_size - rest.size()) return false;
+  if (size != least_size && size != least_size + kFrontBytes) return false;
+  Blob* const blob =
+      new (reinterpret_cast<char*>(old) + old_size - size) Blob{.references = 1, .size = static_cast<uint32_t>(size)};
+  front.copy(blob->bytes(), front.size());
+  std::memcpy(arena_ + place_of(slots_[at]) + kHeadBytes + key.size(), &blob, sizeof(blob));
+  meter_->add(size);
+  meter_->subtract(old_size);
+  content_bytes_ += size - old_size;
+  return true;
 }
 
 bool Leaf::erase(uint64_t hash, std::string_view key) {

@@ -48,6 +48,10 @@ class Leaf final : public CowNode {
   // kFull: nothing was changed. Split the leaf first.
   Put put(uint64_t hash, std::string_view key, std::string_view value);
   bool erase(uint64_t hash, std::string_view key);
+  // See Engine::replace_front(). It works for a value of 2 KiB or more that no other leaf shares. The value may switch
+  // between the size with which it was put, and kFrontBytes more.
+  bool replace_front(uint64_t hash, std::string_view key, std::string_view front, std::string_view rest);
+  static constexpr size_t kFrontBytes = 8;
 
   // A record in the arena. Valid until the leaf changes.
   struct Record {

@@ -195,6 +195,12 @@ class MemoryEngine final : public Engine {
     return true;
   }
 
+  bool replace_front(Family family, std::string_view key, std::string_view front, std::string_view rest) override {
+    if (save_point_ != nullptr && !save_point_->has_ended()) return false;
+    changes_ += 1;
+    return table(family).replace_front(key, front, rest);
+  }
+
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override {
     return std::make_unique<LiveIterator>(tables_, family, changes_, low, high);
   }

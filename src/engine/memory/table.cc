@@ -170,6 +170,17 @@ bool Table::put(std::string_view key, std::string_view value) {
   }
 }
 
+bool Table::replace_front(std::string_view key, std::string_view front, std::string_view rest) {
+  const uint32_t number = bucket_number(key);
+  if (root_->bucket(number) == nullptr) return false;
+  Bucket& bucket = bucket_place(number).mutate();
+  Leaf& leaf = bucket.mutate(bucket.leaf_of(key));
+  const uint64_t before = leaf.data_bytes();
+  if (!leaf.replace_front(hash_bytes(seed_, key), key, front, rest)) return false;
+  data_bytes_ += leaf.data_bytes() - before;
+  return true;
+}
+
 // Splits a full leaf. If the key is larger than all others, starts a new leaf instead, so that ascending keys leave
 // full leaves.
 void Table::make_room(Bucket& bucket, size_t i, std::string_view key) {

@@ -122,6 +122,8 @@ class Table {
   // Both return whether the key existed before.
   bool put(std::string_view key, std::string_view value);
   bool erase(std::string_view key);
+  // See Engine::replace_front().
+  bool replace_front(std::string_view key, std::string_view front, std::string_view rest);
   // Adds the leaves that it removes as a whole to `dropped`.
   void erase_range(std::string_view low, std::string_view high, std::vector<Cow<Leaf>>& dropped);
 
