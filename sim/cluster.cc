@@ -257,7 +257,8 @@ void Cluster::launch(size_t i, const node::JoinTicket* ticket) {
                            return server::resp::make_script_engine(
                                &host.doors->access(), [&host]() -> auto& { return host.doors->resp().pubsub(); });
                          },
-                     .thread = host.scripts.get()},
+                     .thread = host.scripts.get(),
+                     .spare_engines = std::make_shared<node::SpareEngines>()},
        .open_store =
            [this, &host](const std::string& dir, const engine::RocksOptions& options) {
              return open_layered_store(*host.loop, *host.fs, dir, options, knobs_.sync_max);

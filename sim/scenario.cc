@@ -110,7 +110,8 @@ Status Nodes::start(size_t i, const node::JoinTicket* ticket) {
                                if (host.fatal.ok()) host.fatal = why;
                              },
                          .scripting = {.make_engine = [] { return server::resp::make_script_engine(nullptr); },
-                                       .thread = host.scripts.get()},
+                                       .thread = host.scripts.get(),
+                                       .spare_engines = std::make_shared<node::SpareEngines>()},
                          .open_store =
                              [&host](const std::string& dir, const engine::RocksOptions& options) {
                                return open_layered_store(*host.loop, *host.fs, dir, options, Micros(2000));

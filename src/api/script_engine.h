@@ -36,6 +36,8 @@ class ScriptStore {
   virtual WallMillis wall_now() const = 0;
   virtual bool is_out_of_memory() const = 0;
   virtual CommitCopies commit_copies() const { return {}; }
+  // Whether this run only lets a disk read the script's data. It must leave no trace, also not in an audit log.
+  virtual bool is_rehearsal() const { return false; }
   // The script must ask this often, and end if it is true. It then has no effects.
   virtual bool must_stop() = 0;
 

@@ -44,7 +44,7 @@ class BatchRun final : private Evaluator, private ScriptRun, private ChangeSink 
                               uint64_t client = 0);
 
   // From now on, commands that miss their data get guessed results.
-  void begin_guessing() { guesses_.emplace(); }
+  void begin_guessing() { guesses_.emplace(data_.bytes()); }
   bool has_guessed() const { return guesses_ && guesses_->has_guessed(); }
 
   // The effects of all requests so far, in order.

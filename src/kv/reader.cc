@@ -108,7 +108,7 @@ Result<std::unique_ptr<IndexRead>> Reader::begin_read(const api::IndexRequest& r
   answer.built_percent =
       answer.is_built ? 100 : 99 - std::min<uint64_t>(99, 100 * keys_in(unbuilt) / (keys_in(answer.served) + 1));
   setting.index = state->definition;
-  setting.snapshot = state_.engine.snapshot();
+  setting.snapshot = state_.engine.snapshot_to_read();
   return IndexRead::begin(std::move(setting), std::move(question));
 }
 

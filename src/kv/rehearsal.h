@@ -1,32 +1,41 @@
-// Runs one command on a snapshot and drops its effects. The engine's caches then have the parts that the real run will
-// read, whatever the type (docs/design/0029-layers.md).
+// Rehearsals do on a snapshot what a loop will soon do, and drop the results. The engine's caches then have the records
+// that the real run will read, whatever the type (docs/design/0029-layers.md).
 //
-// Made on the thread of its state machine; it may then move to another one.
+// A rehearsal is made on the thread of its state machine, and runs once, on any thread. It leaves an error to the real
+// run, which meets it again.
 #pragma once
 
-#include <memory>
+#include <absl/functional/any_invocable.h>
+
 #include <string>
 
+#include "kv/script_run.h"
 #include "kv/state_machine.h"
+#include "kv/txn_step.h"
 
 namespace flux::kv {
 
-class Rehearsal {
- public:
-  // Whether the command may read parts, and can be rehearsed.
-  static bool suits(const api::Command& command);
+using Rehearsal = engine::Engine::Rehearsal;
 
-  // `request` is encoded, and has one command that suits(). It may also have a Compare, which stands for a key that a
-  // script declares: all parts of that key are read, if they are few.
-  Rehearsal(StateMachine& base, std::string request);
+// Gets the number of steps so far (types::WorkMeter), first before the work begins. Returns whether that may go on.
+using RehearsalLimit = absl::AnyInvocable<bool(uint64_t steps)>;
 
-  // Call it once. It stops after 256 KiB or 256 parts, but reads each record whole. An error is left to the real run,
-  // which meets it again.
-  void operator()(const engine::Snapshot& snapshot);
+// Whether the command may read parts, and can be rehearsed.
+bool may_read_parts(const api::Command& command);
+// `request` is encoded, and has one such command.
+Rehearsal rehearse_command(StateMachine& base, std::string request, RehearsalLimit limit);
 
- private:
-  std::string request_;
-  std::unique_ptr<GroupState> state_;
-};
+// Calls `run` at most once, on the thread of the rehearsal. The environment decides when the scripts stop.
+using LendEnvironment = absl::AnyInvocable<void(absl::FunctionRef<void(const ScriptEnvironment&)> run)>;
+// `request` is encoded. `head`, if set, is that of its last command. The keys of other groups seem absent.
+Rehearsal rehearse_scripts(StateMachine& base, std::string request, api::SharedText head, LendEnvironment lend);
+
+// REQUIRES: the request is a GetRequest.
+Rehearsal rehearse_read(StateMachine& base, const api::ReadRequest& request, RehearsalLimit limit);
+// Reads a key as a Lock or a Fetch does: with its parts, if they are few.
+Rehearsal rehearse_fetch(std::string encoded_key);
+// Reads up to 256 KiB of the span.
+Rehearsal rehearse_fetch(WantedSpan span);
+Rehearsal rehearse_lookup(engine::Family family, std::string key);
 
 }  // namespace flux::kv

@@ -12,7 +12,7 @@ bool SnapshotRead::can_answer(const api::ReadRequest& request) {
 }
 
 SnapshotRead::SnapshotRead(StateMachine& base, const api::ReadRequest& request, WallMillis wall, Rng rng)
-    : request_(request), wall_(wall), rng_(rng), snapshot_(base.engine().snapshot()) {
+    : request_(request), wall_(wall), rng_(rng), snapshot_(base.engine().snapshot_to_read()) {
   const GroupState& present = base.state();
   FLUX_CHECK(!present.has_unwritten);
   state_ = std::make_unique<GroupState>(present.group, base.engine(), api::StateLimits(), nullptr, present.sharding);

@@ -24,8 +24,6 @@ namespace {
 constexpr size_t kFetchedBytesTarget = 4_MiB;
 // A string of this size is sent although nobody needs it yet.
 constexpr size_t kSmallValueBytes = 256;
-// A collection of this size comes with its head.
-constexpr size_t kSmallCollectionBytes = 32_KiB;
 constexpr size_t kUnwrittenBytesMax = 2_MiB;
 // Versions go on from a commit: beyond this limit they could run out.
 constexpr Version kCommitVersionMax{UINT64_MAX / 2};

@@ -45,6 +45,9 @@ struct Age {
   auto operator<=>(const Age&) const = default;
 };
 
+// A collection of this size comes with its head.
+inline constexpr size_t kSmallCollectionBytes = 32_KiB;
+
 struct WantedKey {
   std::string key;          // or a claim (index/row.h), which any group can lock
   bool needs_value = true;  // false: a large string may be left out

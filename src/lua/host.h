@@ -28,6 +28,8 @@ class Host {
   // Asked after each call(), and after about 1,000 instructions or as much other work. True ends the script, even
   // inside pcall.
   virtual bool must_stop() = 0;
+  // False: redis.log() writes nothing.
+  virtual bool may_log() const { return true; }
   // If set, math.random begins with it.
   virtual std::optional<uint64_t> random_seed() const { return std::nullopt; }
   // For os.clock: the seconds since any fixed time.

@@ -119,7 +119,8 @@ int redis_log(lua_State* vm) {
   const int64_t level = lua_tointeger(vm, 1);
   if (level < 0 || level > kLogWarning) return raise_error(vm, "Invalid debug level.");
   int& lines = sandbox_of(vm).run.log_lines;
-  if (level < kLogNotice || lines == kLogLinesMax) return 0;
+  const Host* const host = sandbox_of(vm).run.host;
+  if (level < kLogNotice || lines == kLogLinesMax || (host != nullptr && !host->may_log())) return 0;
   ++lines;
   std::string line;
   for (int i = 2; i <= lua_gettop(vm) && line.size() < kLogLineBytesMax; ++i) {

@@ -250,7 +250,8 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                                    return server::resp::make_script_engine(
                                        access_.get(), [this]() -> auto& { return resp_->pubsub(); }, compiled);
                                  },
-                             .thread = script_executor_.get()},
+                             .thread = script_executor_.get(),
+                             .spare_engines = spare_engines_},
                .meter = meter_.get(),
                .watch_loop = &watch_loop_,
                .on_door_call = [this](
@@ -468,6 +469,7 @@ void NodeProcess::stop_threads() {
   for (std::thread& thread : threads_) thread.join();
   threads_.clear();
   script_executor_.reset();  // a script may use the RESP door
+  spare_engines_->close();
 }
 
 Status NodeProcess::reset_password(const std::string& user, const std::string& hash) {

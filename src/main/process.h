@@ -89,6 +89,7 @@ class NodeProcess {
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
   std::unique_ptr<env::Executor> json_executor_;   // converts large bodies of etcd's clients
   std::unique_ptr<env::Executor> script_executor_;
+  const std::shared_ptr<node::SpareEngines> spare_engines_ = std::make_shared<node::SpareEngines>();
   std::vector<std::unique_ptr<env::Executor>> side_threads_;  // one for each loop
   std::map<std::string, std::string> settings_;
   server::ReadLevel default_level_;

@@ -41,6 +41,7 @@ class ErasingStore final : public api::ScriptStore {
   std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
   WallMillis wall_now() const override { return store_.wall_now(); }
   api::CommitCopies commit_copies() const override { return store_.commit_copies(); }
+  bool is_rehearsal() const override { return store_.is_rehearsal(); }
 
  private:
   bool exists(api::KeyspaceRef of, std::string_view key) const {

@@ -26,8 +26,9 @@ DiskWaits::Watch::Watch(DiskWaits& waits, Family family, size_t lookups)
     : waits_(waits), family_(family), lookups_(lookups), blocks_(blocks_loaded_by_thread()) {}
 
 DiskWaits::Watch::~Watch() {
-  const Clock::time_point now = Clock::now();
   const uint64_t blocks = blocks_loaded_by_thread() - blocks_;
+  if (lookups_ == kStepOfWalk && blocks == 0) return;
+  const Clock::time_point now = Clock::now();
   const size_t lookups = std::max<size_t>(lookups_, 1);
   for (size_t i = 0; i < lookups; ++i)
     waits_.note(family_, (blocks + lookups - 1) / lookups, (now - began_) / lookups, now);
@@ -48,7 +49,7 @@ void DiskWaits::note_value(size_t bytes) {
 }
 
 bool DiskWaits::wants_many_readers() const {
-  return (is_slow(Family::kData) || is_slow(Family::kParts)) &&
+  return (is_slow(Family::kData) || is_slow(Family::kParts) || is_slow(Family::kIndex)) &&
          Clock::now() - last_large_value_.load(std::memory_order_relaxed) >= kWaitRemembered;
 }
 

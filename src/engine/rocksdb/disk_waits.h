@@ -19,6 +19,9 @@ class DiskWaits {
   // Notes the reads that its thread makes while it exists, as so many lookups.
   class Watch {
    public:
+    // In place of a number: the step counts as a lookup only if it loads a block.
+    static constexpr size_t kStepOfWalk = 0;
+
     Watch(DiskWaits& waits, Family family, size_t lookups = 1);
     ~Watch();
     Watch(const Watch&) = delete;

@@ -35,6 +35,7 @@ class RocksEngine final : public Engine {
   std::unique_ptr<Iterator> iterate(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Iterator> iterate_backward(Family family, std::string_view low, std::string_view high) override;
   std::unique_ptr<Snapshot> snapshot() override { return state(StoredGroup::Use::kCopy); }
+  std::unique_ptr<Snapshot> snapshot_to_read() override { return state(StoredGroup::Use::kWalk); }
   Status write(Batch&& batch) override;
   Status write_part(Batch&& batch) override;
   bool put_now(Family family, std::string_view key, std::string_view value, Existed existed) override;

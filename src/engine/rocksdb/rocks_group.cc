@@ -67,7 +67,7 @@ class RocksSnapshot final : public Snapshot {
     std::optional<DiskWaits::Watch> watch;
     if (waits_ != nullptr) watch.emplace(*waits_, family);
     return iterate_rocks(db_, *snapshot_, std::string(RocksKey(group_).of(family, low)),
-                         std::string(RocksKey(group_).end_of(family, high)), direction, compactor_);
+                         std::string(RocksKey(group_).end_of(family, high)), direction, compactor_, waits_, family);
   }
 
   rocksdb::DB& db_;

@@ -3,6 +3,7 @@
 #include <rocksdb/perf_context.h>
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "engine/rocksdb/old_rocks.h"
@@ -19,8 +20,10 @@ uint64_t deleted_keys_skipped() { return rocksdb::get_perf_context()->internal_d
 class RocksIterator final : public Iterator {
  public:
   RocksIterator(rocksdb::DB& db, const rocksdb::Snapshot& snapshot, std::string start, std::string end,
-                Direction direction, Compactor* compactor)
+                Direction direction, Compactor* compactor, DiskWaits* waits, Family family)
       : compactor_(compactor),
+        waits_(waits),
+        family_(family),
         is_backward_(direction == Direction::kBackward),
         start_(std::move(start)),
         start_slice_(start_),
@@ -44,6 +47,8 @@ class RocksIterator final : public Iterator {
   }
   bool valid() const override { return it_->Valid(); }
   void next() override {
+    std::optional<DiskWaits::Watch> watch;
+    if (waits_ != nullptr) watch.emplace(*waits_, family_, DiskWaits::Watch::kStepOfWalk);
     const uint64_t deleted = deleted_keys_skipped();
     is_backward_ ? it_->Prev() : it_->Next();
     skipped_ += deleted_keys_skipped() - deleted;
@@ -55,7 +60,9 @@ class RocksIterator final : public Iterator {
 
  private:
   Compactor* const compactor_;  // null: the iteration copies the group
-  uint64_t skipped_ = 0;        // deleted keys
+  DiskWaits* const waits_;
+  const Family family_;
+  uint64_t skipped_ = 0;  // deleted keys
   uint64_t steps_ = 0;
   const bool is_backward_;
   const std::string start_;
@@ -68,8 +75,10 @@ class RocksIterator final : public Iterator {
 }  // namespace
 
 std::unique_ptr<Iterator> iterate_rocks(rocksdb::DB& db, const rocksdb::Snapshot& snapshot, std::string start,
-                                        std::string end, Direction direction, Compactor* compactor) {
-  return std::make_unique<RocksIterator>(db, snapshot, std::move(start), std::move(end), direction, compactor);
+                                        std::string end, Direction direction, Compactor* compactor, DiskWaits* waits,
+                                        Family family) {
+  return std::make_unique<RocksIterator>(db, snapshot, std::move(start), std::move(end), direction, compactor, waits,
+                                         family);
 }
 
 }  // namespace flux::engine

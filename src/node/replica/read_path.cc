@@ -31,10 +31,12 @@ constexpr uint64_t kFeedClockAge = 2'000;
 constexpr uint64_t kVersionStepMaxMs = 1'000;
 
 constexpr Micros kSearchSlice = Millis(2);
+constexpr Micros kSearchSliceApart = Millis(50);
 // The clock of the simulator stands still during a turn.
 constexpr size_t kStepsOfSliceMax = 32;
 // Each one holds a snapshot.
 constexpr size_t kLongSearchesMax = 64;
+constexpr size_t kSearchesApartMax = 256;
 
 // Whether a transaction may have prolonged the life of a key that a search or a scan would take for expired.
 bool has_due_locked_key(kv::StateMachine& machine, api::KeyspaceRef keyspace, WallMillis wall) {
@@ -98,7 +100,8 @@ ReadPath::~ReadPath() { rhythm_.count(load_, {}); }
   if (read.consistency == api::Consistency::kDefault) read.consistency = host_.replica_options().read_consistency;
   read.slot = replica_.take_slot();
   if (ahead_.is_needed() && read.copies() == nullptr && read.feed() == nullptr) {
-    const uint64_t fetch = ahead_.add(read.view(read_keys_));
+    // While a snapshot is installed, the engine belongs to another thread.
+    const uint64_t fetch = replica_.install ? ahead_.next_fetch() : ahead_.add(read.view(read_keys_));
     queue_.add_fetching(fetch, std::move(read));
   } else {
     enqueue(std::move(read));
@@ -108,7 +111,6 @@ ReadPath::~ReadPath() { rhythm_.count(load_, {}); }
 
 void ReadPath::take_fetched() {
   if (replica_.has_paused_entry) return;
-  // While a snapshot is installed, the engine belongs to another thread.
   const uint64_t fetched = replica_.install ? ahead_.skip_reads() : ahead_.fetch_for_reads();
   for (WaitingRead& read : queue_.take_fetched(fetched)) enqueue(std::move(read));
 }
@@ -223,7 +225,7 @@ void ReadPath::answer() {
     if (!replica_.is_engine_busy()) waits_.serve_changed();
   }
   if (queue_.has_watching() && replica_.running()) look_at_watching();
-  if (queue_.searching_count() > 0 && replica_.running()) go_on_searching(queue_.take_searching());
+  if (queue_.has_searching() && replica_.running()) go_on_searching(queue_.take_searching());
   served_bytes_ = 0;
   if (!replica_.running() || replica_.is_engine_busy()) return;
   if (queue_.has_locked()) {
@@ -314,7 +316,11 @@ void ReadPath::serve(WaitingRead read) {
   }
   const WallMillis wall = replica_.leads() ? std::min(host_.wall_now(), read.wall_max) : WallMillis(0);
   if (read.is_of_index()) return begin_search(std::move(read), wall);
-  if (read.is_long || !read_on_loop(read.view(read_keys_), wall)) return serve_long(std::move(read), wall);
+  const api::ReadRequest request = read.view(read_keys_);
+  // Nobody can fetch the keys of a scan in advance.
+  const bool walks_disk = !std::holds_alternative<api::GetRequest>(request.what) && !replica_.is_control() &&
+                          kv::SnapshotRead::can_answer(request) && ahead_.is_slow(engine::Family::kData);
+  if (read.is_long || walks_disk || !read_on_loop(request, wall)) return serve_long(std::move(read), wall);
   if (goes_another_way(read, outcome_)) return;
   if (must_wait_for_feed(read)) {
     read.deadline = std::min(read.deadline, host_.loop().now() + kFeedWait);
@@ -540,18 +546,34 @@ void ReadPath::begin_search(WaitingRead read, WallMillis wall) {
 }
 
 void ReadPath::go_on_searching(ReadQueue::Searching search) {
-  if (queue_.searching_count() > 0) replica_.wake();
-  const MonoTime until = host_.loop().precise_now() + kSearchSlice;
-  Result<bool> has_ended = search.work->step();
-  for (size_t steps = 1;
-       has_ended.ok() && !*has_ended && steps < portion(kStepsOfSliceMax) && host_.loop().precise_now() < until;
-       ++steps)
-    has_ended = search.work->step();
+  if (queue_.has_searching()) replica_.wake();
+  const auto work_for = [work = search.work, &loop = host_.loop(), steps_max = portion(kStepsOfSliceMax)](Micros time) {
+    const MonoTime until = loop.precise_now() + time;
+    Result<bool> has_ended = work->step();
+    for (size_t steps = 1; has_ended.ok() && !*has_ended && steps < steps_max && loop.precise_now() < until; ++steps)
+      has_ended = work->step();
+    return has_ended;
+  };
+  const bool is_slow =
+      !replica_.install && (ahead_.is_slow(engine::Family::kIndex) || ahead_.is_slow(engine::Family::kData));
+  if (!is_slow || queue_.apart_count() >= kSearchesApartMax)
+    return end_turn_of_search(std::move(search), work_for(kSearchSlice));
+  const uint64_t ticket = replica_.new_ticket();
+  const auto has_ended = std::make_shared<Result<bool>>(false);
+  queue_.add_apart(ticket, std::move(search));
+  ahead_.run_apart([has_ended, work_for] { *has_ended = work_for(kSearchSliceApart); },
+                   [this, ticket, has_ended] {
+                     if (std::optional<ReadQueue::Searching> back = queue_.take_apart(ticket))
+                       end_turn_of_search(*std::move(back), *has_ended);
+                   });
+}
+
+void ReadPath::end_turn_of_search(ReadQueue::Searching search, Result<bool> has_ended) {
   if (has_ended.ok() && !*has_ended) {
     FLUX_PROBE("a search takes several rounds");
     if (host_.loop().now() >= search.read.deadline) {
       has_ended = Status(ErrorCode::kTimeout, "the search did not end in time (--request-timeout); narrow it");
-    } else if (queue_.searching_count() >= kLongSearchesMax) {
+    } else if (queue_.long_search_count() >= kLongSearchesMax) {
       has_ended = Status(ErrorCode::kOverloaded, "too many long searches are running");
     } else {
       queue_.add_searching(std::move(search));

@@ -86,9 +86,9 @@ class ReadPath {
   void serve_long(WaitingRead read, WallMillis wall);
   // Returns whether it has taken the read, because the outcome is no answer.
   bool goes_another_way(WaitingRead& read, const kv::ReadOutcome& outcome);
-  // Returns whether it has taken the read, to confirm it again.
   // Returns whether no read is left.
   bool refuse_in_recovery(std::vector<WaitingRead>& reads);
+  // Returns whether it has taken the read, to confirm it again.
   bool has_lost_lease(WaitingRead& read);
   // `reply` is the result of reply_for().
   void send_outcome(WaitingRead& read, kv::ReadOutcome& outcome, api::ReadReply reply);
@@ -124,8 +124,10 @@ class ReadPath {
 
   // --- Reads of indexes take turns with all other work of the loop (docs/design/0034-indexes.md)
   void begin_search(WaitingRead read, WallMillis wall);
-  // Works on a search for a short time. Then answers it, or lets it wait for its next turn.
+  // Works on a search for a short time, on another thread while the disk is slow.
   void go_on_searching(ReadQueue::Searching search);
+  // Answers the search, or lets it wait for its next turn.
+  void end_turn_of_search(ReadQueue::Searching search, Result<bool> has_ended);
 
   // --- Reads without the leader, and copies
   // Whether this replica has every write of other groups in the read's positions whose key it serves.

@@ -136,6 +136,16 @@ ReadQueue::Searching ReadQueue::take_searching() {
   return search;
 }
 
+size_t ReadQueue::long_search_count() const {
+  const auto is_long = [](const auto& each) { return each.second.has_had_turn; };
+  return searching_.size() + static_cast<size_t>(std::ranges::count_if(apart_, is_long));
+}
+
+std::optional<ReadQueue::Searching> ReadQueue::take_apart(uint64_t ticket) {
+  auto node = apart_.extract(ticket);
+  return node.empty() ? std::nullopt : std::optional(std::move(node.mapped()));
+}
+
 std::vector<WaitingRead> ReadQueue::take_all() {
   std::vector<WaitingRead> all = take_new();
   const auto take = [&all](std::vector<WaitingRead>& more) {
@@ -146,6 +156,7 @@ std::vector<WaitingRead> ReadQueue::take_all() {
   take(watching_);
   for (Locked& each : take_locked()) all.push_back(std::move(each.read));
   while (!searching_.empty()) all.push_back(take_searching().read);
+  for (auto& [ticket, search] : std::exchange(apart_, {})) all.push_back(std::move(search.read));
   for (auto& [ticket, asked] : std::exchange(asked_, {})) take(asked.reads);
   std::vector<WaitingRead> confirmed = take_confirmed();
   take(confirmed);
@@ -154,8 +165,8 @@ std::vector<WaitingRead> ReadQueue::take_all() {
 }
 
 size_t ReadQueue::count() const {
-  size_t count =
-      new_.size() + pending_.size() + watching_.size() + expiring_.size() + locked_.size() + searching_.size();
+  size_t count = new_.size() + pending_.size() + watching_.size() + expiring_.size() + locked_.size() +
+                 searching_.size() + apart_.size();
   for (const auto& [index, confirmed] : confirmed_) count += confirmed.reads.size() - confirmed.taken;
   for (const auto& [ticket, asked] : asked_) count += asked.reads.size();
   for (const auto& [fetch, reads] : fetching_) count += reads.size();

@@ -9,6 +9,7 @@
 //   watching    waits for a short time for the log to be applied, or for copies of it
 //   locked      waits until the transactions that had locked its keys have ended
 //   searching   reads an index from a snapshot, a little in each round
+//   apart       does that on another thread
 //
 // Owned by one worker; not thread-safe.
 #pragma once
@@ -90,14 +91,21 @@ class ReadQueue {
   std::vector<Locked> take_locked() { return std::exchange(locked_, {}); }
 
   struct Searching {
-    std::unique_ptr<kv::IndexRead> work;
+    std::shared_ptr<kv::IndexRead> work;
     api::ReadReply reply;  // as of the snapshot
     WaitingRead read;
+    bool has_had_turn = false;
   };
-  void add_searching(Searching search) { searching_.push_back(std::move(search)); }
-  size_t searching_count() const { return searching_.size(); }
-  // Takes the one that has waited longest. REQUIRES: there is one.
+  void add_searching(Searching search) { searching_.emplace_back(std::move(search)).has_had_turn = true; }
+  bool has_searching() const { return !searching_.empty(); }
+  // The searches that have had a turn, also those that are apart.
+  size_t long_search_count() const;
+  // Takes the one that has waited longest. REQUIRES: has_searching().
   Searching take_searching();
+  void add_apart(uint64_t ticket, Searching search) { apart_.emplace(ticket, std::move(search)); }
+  size_t apart_count() const { return apart_.size(); }
+  // Nothing if it has left the queue meanwhile.
+  std::optional<Searching> take_apart(uint64_t ticket);
 
   // Takes all reads except those in stage expiring. They leave the queue when the write of the expiry is answered.
   std::vector<WaitingRead> take_all();
@@ -122,6 +130,7 @@ class ReadQueue {
   std::vector<WaitingRead> watching_;
   std::vector<Locked> locked_;
   std::deque<Searching> searching_;
+  std::map<uint64_t, Searching> apart_;
   std::map<uint64_t, WaitingRead> expiring_;
 };
 

@@ -59,7 +59,7 @@ Replica::Replica(ReplicaHost& host, ReplicaContext::Origin origin, wal::Wal& wal
                 .step = std::bind_front(&Replica::step, this),
                 .halted = std::bind_front(&Replica::on_halted, this)}),
       log_(context_, wal),
-      ahead_(host.loop(), context_.state_machine(), [this] { context_.wake(); }),
+      ahead_(host, context_.state_machine(), [this] { context_.wake(); }),
       evictor_(state_machine(), context_.rng(), std::bind_front(&WritePath::propose_eviction, &writes_)),
       writes_({.replica = context_,
                .log = log_,

@@ -107,7 +107,7 @@ api::GroupStatus Replica::status() const {
 
 void Replica::check_invariants() const {
   const WriteQueue& writes = writes_.queue();
-  FLUX_CHECK(requests() == writes.count() + reads_.count() + writes_.coordinator().count());
+  FLUX_CHECK(requests() == writes.count() + reads_.count() + writes_.coordinator().count() + ahead_.waiting_steps());
   writes.check_invariants();
   log_.check_invariants();
   if (!running()) {

@@ -31,8 +31,6 @@ constexpr size_t kLockedBytesMax = 2 * api::kLargeRequestBytesMax;
 // Peeks save waits for commits, and cost a second copy of their keys. That pays for a few small rounds.
 constexpr uint32_t kPeekingRoundsMax = 4;
 constexpr size_t kPeekedKeysMax = 1'000;
-// Wrong guesses fetch several times what a batch has, and must not bring it to its limit.
-constexpr size_t kGuessingBytesMax = api::kFetchedBytesMax / 16;
 // A wrong guess may be the bound of a loop. So the steps of a run before its first guess limit those after it.
 constexpr uint64_t kGuessedStepsPerStep = 16;
 constexpr uint64_t kGuessedStepsMin = 16;
@@ -50,7 +48,7 @@ Status no_owner() { return {ErrorCode::kWrongShard, "the keyspace of a key is no
 
 TxnRun TxnWork::run(const env::Loop& loop, const Limits& limits, api::ScriptEngine& scripts, engine::Engine& unused) {
   kv::BatchRun batch(setting, data, unused);
-  if (limits.guesses && data.bytes() < kGuessingBytesMax) batch.begin_guessing();
+  if (limits.guesses) batch.begin_guessing();
   TxnRun ran;
   MemoryRoom::Watch memory(limits.room);
   size_t reply_bytes = 0;

@@ -13,6 +13,7 @@
 #include "node/replica/admission.h"
 #include "node/replica/options.h"
 #include "node/replica/requests.h"
+#include "node/replica/spare_engines.h"
 
 namespace flux::node {
 
@@ -34,7 +35,8 @@ inline Status script_took_too_long() {
 struct Scripting {
   // Thread-safe. Null: scripts are refused.
   std::function<std::unique_ptr<api::ScriptEngine>()> make_engine;
-  env::Executor* thread = nullptr;  // for slow scripts
+  env::Executor* thread = nullptr;                   // for slow scripts
+  std::shared_ptr<SpareEngines> spare_engines = {};  // null: no script is rehearsed
 };
 
 // The groups that own the keys, in one configuration. Immutable.

@@ -277,13 +277,17 @@ bool WritePath::take_step(WaitingWrite& write) {
   }
   const auto* const push = std::get_if<kv::Push>(&step);
   if (push == nullptr && !std::holds_alternative<kv::Fetch>(step)) return false;
-  write.waiter.slot.free();
-  if (push == nullptr) {
-    replica_.between_entries([this, fetch = std::move(write)]() mutable { answer_fetch(std::move(fetch)); });
-  } else {
+  if (push != nullptr) {
+    write.waiter.slot.free();
     answer_later(host_.loop(), std::move(write.waiter.done),
                  {.results = {{.applied = coordinator_.is_aborted(*push)}}});
+    return true;
   }
+  const auto answer = [this](WaitingWrite fetched) {
+    fetched.waiter.slot.free();
+    replica_.between_entries([this, fetch = std::move(fetched)]() mutable { answer_fetch(std::move(fetch)); });
+  };
+  replica_.install ? answer(std::move(write)) : ahead_.fetch_for_step(std::move(write), answer);
   return true;
 }
 
@@ -389,7 +393,7 @@ bool WritePath::waits_for_copies() const {
 
 bool WritePath::propose_next(MonoTime now) {
   if (ahead_.is_needed() && scripts_.wants_next() && core().may_propose().ok() &&
-      !ahead_.fetch_for_scripts(queue_.last_number_of_next_entry(), queue_.next_requests())) {
+      !ahead_.fetch_for_scripts(queue_.next_entry())) {
     queue_.close_next_entry();  // the keys of later scripts would be missing
     return false;
   }
@@ -484,6 +488,7 @@ void WritePath::stop_programs() {
   scripts_.abandon();
   resolver_.stop();
   for (WaitingWrite& write : coordinator_.take_all()) keep_pending(std::move(write));
+  for (WaitingWrite& write : ahead_.take_steps()) keep_pending(std::move(write));
   if (!replica_.is_control()) scripts_.expect_locks();
 }
 

@@ -42,7 +42,6 @@ class WriteQueue {
   size_t next_entry_bytes() const { return gathered_.front().bytes.size(); }
   size_t next_entry_writes() const { return gathered_.front().waiters.size(); }
   uint64_t next_write_number() const { return gathered_.front().waiters.front().number; }
-  uint64_t last_number_of_next_entry() const { return gathered_.front().waiters.back().number; }
   bool is_next_entry_full() const {
     return next_entry_bytes() >= entry_bytes_target_ ||
            (gathered_.size() > 1 && (gathered_.front().work_bytes > 0 || gathered_.front().is_closed));
@@ -50,9 +49,7 @@ class WriteQueue {
   // The bytes that the oldest entry may add by copies.
   size_t next_entry_copies() const { return gathered_.front().copies ? gathered_.front().work_bytes : 0; }
   bool next_entry_has_scripts() const { return gathered_.front().has_scripts; }
-  std::string_view next_requests() const {
-    return std::string_view(gathered_.front().bytes).substr(kv::kEntryHeaderBytes);
-  }
+  const EntryDraft& next_entry() const { return gathered_.front(); }
   // Later writes begin another entry.
   void close_next_entry() { gathered_.front().is_closed = true; }
   EntryDraft take_gathered();

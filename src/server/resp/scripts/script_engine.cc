@@ -131,6 +131,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   }
 
   bool must_stop() override { return store_.must_stop(); }
+  bool may_log() const override { return !store_.is_rehearsal(); }
   std::optional<uint64_t> random_seed() const override { return store_.random_seed(); }
   double seconds() const override { return static_cast<double>(store_.wall_now().value()) / 1'000; }
 
@@ -297,7 +298,7 @@ class LuaEngine final : public api::ScriptEngine {
                           "nothing was written",
                           lua::kMemoryBytesMax, lua::kReplyBytesMax)};
     }
-    if (access_ != nullptr) calls.audit(access_->audit_log());
+    if (access_ != nullptr && !store.is_rehearsal()) calls.audit(access_->audit_log());
     result.value = write_fields(ScriptReply{.resp = reply, .messages = calls.take_messages()});
     if (request->reports_reads) append_fields(result.value, calls.undeclared_reads());
     return {};
