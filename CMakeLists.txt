@@ -1,9 +1,14 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(fluxkv VERSION 0.4.0 LANGUAGES CXX)
 
-set(CMAKE_CXX_STANDARD 20)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16)
+  message(FATAL_ERROR "FluxKV needs GCC 16, and ${CMAKE_CXX_COMPILER} is GCC ${CMAKE_CXX_COMPILER_VERSION}")
+endif()
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+# No source is a module, and the search for them would preprocess each one twice.
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 
 # Inside another project, only the client library is built, with the compiler settings of that project.
 option(FLUX_SERVER "Build the programs, and not only the client library" ${PROJECT_IS_TOP_LEVEL})

@@ -3,8 +3,8 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 root=$PWD
-# Sanitizers need the symbolizer from here, to print function names.
-export PATH="$PATH:/usr/lib/llvm-19/bin"
+# The first folder is that of scripts/get-toolchain. Sanitizers need the symbolizer from the last, to print function names.
+export PATH="$PWD/build/toolchain/bin:$PATH:/usr/lib/llvm-22/bin"
 
 # Compilers and linters spend much time in malloc. With jemalloc and huge pages, Clang takes a seventh less.
 with_jemalloc=(env LD_PRELOAD=libjemalloc.so.2 "MALLOC_CONF=thp:always,dirty_decay_ms:-1")
@@ -157,7 +157,7 @@ case "$command" in
     if [ "${1:-}" = --list ]; then fuzz_targets; exit; fi
     fuzz "${1:-all}" "${2:-30}" "${3:-}" ;;
   fmt)
-    if [ "${1:-}" = --check ]; then sources | xargs clang-format-19 --dry-run --Werror; else sources | xargs clang-format-19 -i; fi
+    if [ "${1:-}" = --check ]; then sources | xargs clang-format-22 --dry-run --Werror; else sources | xargs clang-format-22 -i; fi
     scripts/install-node-packages console
     git ls-files {console,tests/console}/'*.'{js,ts,tsx,css} |
       xargs console/node_modules/.bin/prettier --config console/package.json --log-level warn "${1:---write}" ;;
@@ -166,7 +166,7 @@ case "$command" in
     # Tests are left out. The headers that they include are checked with the other sources.
     files=${*:-$(git ls-files 'src/*.cc' | grep -v -e '_\(fuzz\|test\|bench\)\.cc$' -e /testing/)}
     # shellcheck disable=SC2086  # a word per file
-    printf '%s\n' $files | timeout 3600 xargs -P"$(nproc)" -n4 "$(command -v clang-tidy-22 || echo clang-tidy-19)" --quiet -p build/clang
+    printf '%s\n' $files | timeout 3600 xargs -P"$(nproc)" -n4 clang-tidy-22 --quiet -p build/clang
     echo "ok: $(wc -w <<<"$files") files are tidy" ;;
   lint)
     build clang generated_sources

@@ -24,8 +24,9 @@ function(flux_library name)
   add_library(${target} STATIC ${ARG_SOURCES})
   target_include_directories(${target} PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/src>)
   if(name IN_LIST FLUX_CLIENT_LIBRARIES)
+    # Programs in C++20 include the installed headers.
+    target_compile_features(${target} INTERFACE cxx_std_20)
     # The warnings of a program that links the client do not concern its headers.
-    target_compile_features(${target} PUBLIC cxx_std_20)
     if(NOT PROJECT_IS_TOP_LEVEL)
       set_target_properties(${target} PROPERTIES SYSTEM ON)
     endif()

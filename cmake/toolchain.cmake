@@ -23,12 +23,14 @@ endif()
 add_compile_options(
   -Wall -Wextra -Wshadow -Wconversion -Wsign-conversion -Wold-style-cast -Wnon-virtual-dtor -Woverloaded-virtual
   -Wundef -Wimplicit-fallthrough -Wswitch-enum -Wno-switch-enum)
+# Debian's Abseil includes <ciso646>, which has a #warning.
+add_compile_options(-Wno-cpp)
 if(FLUX_WERROR)
   add_compile_options(-Werror)
 endif()
 add_compile_options(-fno-omit-frame-pointer -fstack-protector-strong -fPIE)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  # GCC 12 reports false positives of these from inside the standard library at -O2.
+  # GCC reports false positives of these from inside the standard library at -O2.
   add_compile_options(-Wno-restrict -Wno-stringop-overflow -Wno-array-bounds -Wno-stringop-overread
                       -Wno-maybe-uninitialized -Wno-dangling-pointer -Wno-missing-field-initializers)
 else()

@@ -1,8 +1,10 @@
 // Runs from the root of the project, so that it also covers the tests.
 import js from "@eslint/js";
+import { defineConfig } from "eslint/config";
+// It needs the JavaScript API of TypeScript 6, which package.json therefore has beside the compiler of version 7.
 import typescript from "typescript-eslint";
 
-export default typescript.config(
+export default defineConfig(
   js.configs.recommended,
   {
     files: ["console/src/**/*.{ts,tsx}"],

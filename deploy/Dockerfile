@@ -4,6 +4,8 @@
 ARG DEBIAN=12
 
 FROM debian:${DEBIAN}-slim AS build
+# With it the build gets GCC, CMake and Node.js, which are newer than those of Debian.
+COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
 WORKDIR /src
 COPY . .
 # PROFILE=no leaves out the profile-guided optimisation of the server, and takes about half the time.

@@ -11,15 +11,13 @@ import os
 import pathlib
 import re
 import shlex
-import shutil
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 WORK = ROOT / "build/tidy"
 # Like ccache, this folder serves all checkouts of the machine.
 RECEIPTS = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "fluxkv/tidy"
-# Version 22 does not search the headers of other libraries, and so takes a third of the time.
-PROGRAM = "clang-tidy-22" if shutil.which("clang-tidy-22") else "clang-tidy-19"
+PROGRAM = "clang-tidy-22"
 
 
 @dataclasses.dataclass

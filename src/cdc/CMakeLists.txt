@@ -5,7 +5,7 @@ flux_library(cdc
     sql_element_rows.cc sql_plain_tables.cc sql_sink.cc sql_tables.cc sqlite_database.cc stream_store.cc subscription.cc target.cc
   DEPS client_blocking api env base
   USES absl::flat_hash_map absl::strings absl::time Boost::json Boost::url OpenSSL::SSL PkgConfig::MARIADB
-       PkgConfig::RABBITMQ SQLite::SQLite3)
+       PkgConfig::RABBITMQ SQLite3::SQLite3)
 
 flux_test(cdc
   SOURCES event_test.cc file_sink_test.cc journal_test.cc sink_worker_test.cc sql_sink_test.cc target_test.cc

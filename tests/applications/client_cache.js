@@ -35,4 +35,4 @@ async function check(library) {
   console.log(`ok ${library}`);
 }
 
-check('redis').then(() => check('redis-6'));
+check('redis-5').then(() => check('redis'));

@@ -1,7 +1,7 @@
 // Usage: node search.js PORT PORT. Uses secondary indexes through node-redis and redis-om, and prints a line for each.
 /* global require */
 const assert = require('node:assert/strict');
-const {createClient} = require('redis-6');
+const {createClient} = require('redis');
 const {Client, EntityId, Repository, Schema} = require('redis-om');
 
 const urls = process.argv.slice(2).map((port) => `redis://127.0.0.1:${port}`);

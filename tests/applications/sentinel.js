@@ -1,4 +1,4 @@
-// Usage: node sentinel.js ioredis|redis|redis-6 PORT.... See "Sentinel" in README.md.
+// Usage: node sentinel.js ioredis|redis-5|redis PORT.... See "Sentinel" in README.md.
 /* global require */
 const {createInterface} = require('node:readline');
 const {setTimeout: sleep} = require('node:timers/promises');

@@ -55,7 +55,7 @@ def test_each_mutant_gets_its_own_verdict():
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         text, _ = mutants.plant(PROGRAM, dict(enumerate(drawn)), str(ROOT / "tests/mutate/switch.h"))
-        subprocess.run(["g++", "-std=c++20", "-xc++", "-"], input=text, text=True, cwd=folder, check=True)
+        subprocess.run(["g++", "-std=c++23", "-xc++", "-"], input=text, text=True, cwd=folder, check=True)
         hunt = Hunt(results, folder)
         assert not hunt.try_test(Test("broken", ["./a.out", "a", "b", "c"], 20)) and len(results.alive()) == 5
         assert hunt.try_test(Test("sum", ["./a.out"], 20))

@@ -16,7 +16,7 @@ from test_programs import connect, error_of
 
 FOLDER = ROOT / "tests/applications"
 LIBRARIES = {"redis-py": (sys.executable, "sentinel.py"), "redis-rb": ("ruby", "sentinel.rb"),
-             **dict.fromkeys(("ioredis", "redis", "redis-6"), ("node", "sentinel.js"))}
+             **dict.fromkeys(("ioredis", "redis-5", "redis"), ("node", "sentinel.js"))}
 
 
 @contextlib.contextmanager

@@ -45,7 +45,7 @@ def restart_on_slow_disks(cluster):
     for node in cluster.nodes:
         node.terminate()
     library = cluster.dir / "slow_disk.so"
-    subprocess.run(["c++", "-std=c++20", "-shared", "-fPIC", "-o", library, ROOT / "bench/slow_disk.cc", "-ldl"],
+    subprocess.run(["c++", "-std=c++23", "-shared", "-fPIC", "-o", library, ROOT / "bench/slow_disk.cc", "-ldl"],
                    check=True, timeout=120)
     for node in cluster.nodes:
         dials = cluster.dir / f"{node.name}.dials"

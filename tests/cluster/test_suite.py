@@ -213,7 +213,7 @@ def test_a_warning_stops_no_build_and_fails_each_later_check():
         return subprocess.run(words, capture_output=True, timeout=120).returncode
 
     with scratch() as folder:
-        (folder / "CMakeLists.txt").write_text(f"""cmake_minimum_required(VERSION 3.25)
+        (folder / "CMakeLists.txt").write_text(f"""cmake_minimum_required(VERSION 4.4)
 project(planted CXX)
 include("{ROOT}/cmake/toolchain.cmake")
 add_library(planted planted.cc)

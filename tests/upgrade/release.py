@@ -1,5 +1,6 @@
 """The binaries of a commit, and how to build them."""
 import dataclasses
+import os
 import pathlib
 import re
 import subprocess
@@ -63,7 +64,9 @@ def build(commit):
         partial.mkdir(parents=True, exist_ok=True)
         subprocess.run(["tar", "-x", "-C", partial], input=git("archive", commit).stdout, check=True)
         partial.rename(tree)
-    build_tree(tree)
+    # Commits from before the script for GCC 16 are written for the compiler and the CMake of Debian.
+    is_older = not (tree / "scripts/get-toolchain").exists()
+    build_tree(tree, first_in_path="/usr/bin" if is_older else str(ROOT / "build/toolchain/bin"))
     return tree / "build/release/bin"
 
 
@@ -72,10 +75,11 @@ def install_packages(tree, *lists):
         sys.exit(f"upgrade: the packages for {tree} cannot be installed; see the output above")
 
 
-def build_tree(tree, *targets):
+def build_tree(tree, *targets, first_in_path=None):
     print(f"== building {tree}", flush=True)
     # Before release 0.2.0 there is one list of packages, and the script takes no name of a list.
     has_lists = "[build]" in (tree / "scripts/packages.txt").read_text()
     install_packages(tree, *["@build"] * has_lists)
-    if subprocess.run([tree / "x", "build", "release", "fluxkv", "fluxctl", *targets]).returncode != 0:
+    environment = os.environ | ({"PATH": f"{first_in_path}:{os.environ['PATH']}"} if first_in_path else {})
+    if subprocess.run([tree / "x", "build", "release", "fluxkv", "fluxctl", *targets], env=environment).returncode != 0:
         sys.exit(f"upgrade: the build of {tree} has failed; see its output above")

@@ -23,7 +23,7 @@ function Verdict({ diagnosis }: { diagnosis: Diagnosis }): VNode {
           <Icon name={TONE_OF_STATE[state]} />
         </span>
         <div>
-          <h1 role="status">{summary}</h1>
+          <h1 aria-live="polite">{summary}</h1>
           <p class="aside">
             {count(nodes.length, "node")} ·{" "}
             {shards === 0

@@ -125,7 +125,7 @@ function optionsOf(kind: Kind, history: History, width: number): uPlot.Options {
 
 function Plot({ kind, history, times }: { kind: Kind; history: History; times: number[] }): VNode {
   const holder = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot>(undefined);
   const theme = useTheme();
   const lines = [...history.nodes.keys()].join();
   useEffect(() => {

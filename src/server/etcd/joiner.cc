@@ -34,6 +34,9 @@ void send_joined(Link& link, std::vector<store::Put> puts, const Terms& terms, a
            });
 }
 
+// A template cannot have a probe.
+void note_shared_command() { FLUX_PROBE("requests of etcd's clients share a command"); }
+
 }  // namespace
 
 template <typename Step>
@@ -54,7 +57,7 @@ void Joiner<Step>::ask(const Step& step, const Terms& terms, Done done) {
 
 template <typename Step>
 void Joiner<Step>::send() {
-  if (steps_.size() > 1) FLUX_PROBE("requests of etcd's clients share a command");
+  if (steps_.size() > 1) note_shared_command();
   if (!steps_.empty()) send_joined(link_, std::exchange(steps_, {}), terms_, std::exchange(waiting_, {}));
 }
 
