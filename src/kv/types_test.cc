@@ -214,6 +214,8 @@ TEST_F(TypesTest, from_version_4_on_a_number_takes_about_the_bytes_of_its_bits) 
   ASSERT_TRUE(group.did(SetVersion{kVersion3}));
   EXPECT_EQ(bytes_of_each("rpush", 100), 8U);
   ASSERT_TRUE(group.did(SetVersion{kVersion4}));
+  call({"rpush", "k", "1", "2"}), call({"lpop", "k"});
+  EXPECT_EQ(bytes_of_each("rpush", 100), 8U) << "a queue is not packed again";
   for (const size_t count : {100U, 3'000U}) EXPECT_EQ(bytes_of_each("rpush", count), 3U);
   for (const size_t count : {100U, 500U}) EXPECT_EQ(bytes_of_each("sadd", count), 3U);
   EXPECT_LE(bytes_of_each("zadd", 128), 7U);

@@ -63,7 +63,10 @@ std::optional<Record> List::finish() {
   const uint64_t count = size();
   // A page is packed when it is split. So the pages at the ends, which change with each command, stay unpacked.
   pages.flush(pages.has_added() ? Page::Items::kNumbers : Page::Items::kAny);
-  return count > 0 ? std::optional(make_record(kType, count, {}, Page::Items::kNumbers)) : std::nullopt;
+  if (count == 0) return std::nullopt;
+  // A short list stays packed while it only grows. A queue would unpack and pack all its items for each command.
+  const bool has_only_grown = !pages.had_plain_root() && count > stored_count();
+  return make_record(kType, count, {}, has_only_grown ? Page::Items::kNumbers : Page::Items::kAny);
 }
 
 }  // namespace flux::types

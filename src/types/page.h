@@ -48,6 +48,7 @@ class Page {
   // The stored form. Call open() after setting it.
   std::string& bytes() { return bytes_; }
   const std::string& bytes() const { return bytes_; }
+  bool is_packed() const { return level() >= static_cast<uint8_t>(Items::kNumbers); }
   // Unpacks a page of numbers. Returns whether the page is well formed.
   bool open();
   // Appends the page as one of numbers. Returns false, and appends nothing, unless all items are such.

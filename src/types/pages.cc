@@ -31,6 +31,7 @@ std::string_view Pages::load(const Record& record, const CollectionHead& head) {
   const std::string_view state = decoder.bytes();
   root_.bytes().reserve(decoder.remaining() + 64);
   root_.bytes() = decoder.raw(decoder.remaining());
+  had_plain_root_ = !root_.is_packed();
   if (!decoder.ok() || !root_.open()) root_ = {}, fail_as_damaged();
   return state;
 }
@@ -235,6 +236,7 @@ void Pages::resume(Context& context, std::string_view encoded_key) {
   key_ = encoded_key;
   largest_ = largest_to_store();
   added_bytes_ = 0;
+  had_plain_root_ = true;
   // Commands that keep to a few pages, as those of a queue do, find them again. Others get their memory.
   if (first_count_ <= first_known_.size() / 2) return;
   for (; first_count_ > 0; --first_count_) first_known_[first_count_ - 1].stored_bytes = 0;

@@ -69,6 +69,8 @@ class Pages {
 
   // Whether add() was called since the last flush().
   bool has_added() const { return has_added_; }
+  // Whether the command has found a root page that was not packed.
+  bool had_plain_root() const { return had_plain_root_; }
   // Writes the changed parts. Until resume(), only the members below may be called then. A page that has only such
   // `items` is packed, which each command that uses it pays for. The counts of bytes are those of unpacked pages.
   void flush(Page::Items items = Page::Items::kAny);
@@ -122,6 +124,7 @@ class Pages {
   bool is_shared_ = false;
   bool is_root_changed_ = false;
   bool has_added_ = false;
+  bool had_plain_root_ = false;
   uint8_t largest_ = 0;  // elements have fewer than 2^largest_ bytes
   uint64_t parts_ = 0;
   uint64_t next_ = kFirstNumber;
