@@ -16,6 +16,9 @@ constexpr int64_t kLookupsAveraged = 256;
 constexpr std::chrono::nanoseconds kSlowAverage = std::chrono::microseconds(10);
 // Data in the layers causes no lookups that could lower the average.
 constexpr std::chrono::seconds kWaitRemembered{2};
+// One command may make hundreds of lookups in the blocks that it has waited for, and again after its rehearsal. They
+// lower the average just before the next command asks.
+constexpr std::chrono::milliseconds kStaysSlow{100};
 constexpr size_t kLargeValueBytes = 1 << 20;
 
 uint64_t blocks_loaded_by_thread() { return rocksdb::get_perf_context()->block_read_count; }
@@ -38,10 +41,14 @@ void DiskWaits::note(Family family, uint64_t blocks, Clock::duration time, Clock
   OfFamily& own = families_[static_cast<size_t>(family)];
   const bool has_waited = blocks > 0 && time >= kBlockFromDisk * static_cast<int64_t>(blocks);
   const int64_t sum = own.sum.load(std::memory_order_relaxed);
+  if (const Clock::time_point until = own.stays_slow_until; until != Clock::time_point() && until <= now)
+    own.stays_slow_until = Clock::time_point();
   if (!has_waited && sum < kLookupsAveraged) return;
   const int64_t wait = has_waited ? std::min<std::chrono::nanoseconds>(time, kCountedWaitMax).count() : 0;
   own.sum.store(sum - sum / kLookupsAveraged + wait, std::memory_order_relaxed);
-  if (has_waited) own.last_wait.store(now, std::memory_order_relaxed);
+  if (!has_waited) return;
+  own.last_wait.store(now, std::memory_order_relaxed);
+  if (is_slow_on_average(family)) own.stays_slow_until = now + kStaysSlow;
 }
 
 void DiskWaits::note_value(size_t bytes) {
@@ -58,9 +65,15 @@ bool DiskWaits::is_slow_on_average(Family family) const {
          kSlowAverage.count() * kLookupsAveraged;
 }
 
+bool DiskWaits::is_slow(Family family) const {
+  const Clock::time_point until = families_[static_cast<size_t>(family)].stays_slow_until;
+  return (until != Clock::time_point() || is_slow_on_average(family)) && is_slow(family, Clock::now());
+}
+
 bool DiskWaits::is_slow(Family family, Clock::time_point now) const {
-  return is_slow_on_average(family) &&
-         now - families_[static_cast<size_t>(family)].last_wait.load(std::memory_order_relaxed) < kWaitRemembered;
+  const OfFamily& own = families_[static_cast<size_t>(family)];
+  return now < own.stays_slow_until.load() ||
+         (is_slow_on_average(family) && now - own.last_wait.load(std::memory_order_relaxed) < kWaitRemembered);
 }
 
 }  // namespace flux::engine

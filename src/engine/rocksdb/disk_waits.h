@@ -37,8 +37,8 @@ class DiskWaits {
 
   // A lookup has ended at `now`. It has taken `time`, and loaded so many blocks that RocksDB's cache lacked.
   void note(Family family, uint64_t blocks, Clock::duration time, Clock::time_point now);
-  // Whether a lookup waits so long on average that another thread should do it first.
-  bool is_slow(Family family) const { return is_slow_on_average(family) && is_slow(family, Clock::now()); }
+  // Whether a lookup waits so long on average, or did a moment ago, that another thread should do it first.
+  bool is_slow(Family family) const;
   bool is_slow(Family family, Clock::time_point now) const;
 
   // Call it with each value that was read.
@@ -50,6 +50,7 @@ class DiskWaits {
   struct OfFamily {
     std::atomic<int64_t> sum = 0;  // of the waits of the last lookups, in nanoseconds; older ones count less
     std::atomic<Clock::time_point> last_wait = Clock::time_point();
+    std::atomic<Clock::time_point> stays_slow_until = Clock::time_point();  // zero, once a lookup has seen it pass
   };
   bool is_slow_on_average(Family family) const;
 

@@ -45,8 +45,15 @@ TEST_F(Waits, a_store_recovers_by_fast_lookups_or_by_none) {
   look_up(1'000, 1, microseconds(100));
   EXPECT_TRUE(is_slow());
   EXPECT_FALSE(waits.is_slow(Family::kParts, now + std::chrono::seconds(3)));
+  now += std::chrono::milliseconds(100);
   look_up(1'000, 0, microseconds(2));
   EXPECT_FALSE(is_slow());
+}
+
+TEST_F(Waits, the_many_lookups_of_one_command_do_not_hide_its_waits) {
+  look_up(3, 1, microseconds(1'000));
+  look_up(4'000, 0, microseconds(2));
+  EXPECT_TRUE(is_slow());
 }
 
 }  // namespace
