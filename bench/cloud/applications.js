@@ -13,7 +13,8 @@ const WARM_UP_MS = 1000;
 // program has.
 async function site(port, isLimited) {
   const client = await library('redis').createClient({ socket: { host: '127.0.0.1', port } }).connect();
-  const sessions = new (library('connect-redis').RedisStore)({ client });
+  const { RedisStore } = library('./node_modules/connect-redis/dist/connect-redis.js');
+  const sessions = new RedisStore({ client });
   const limiter = new (library('rate-limit-redis').RedisStore)({ sendCommand: (...words) => client.sendCommand(words) });
   await limiter.init({ windowMs: 60_000 });
   const serve = async () => {

@@ -43,7 +43,7 @@ async function socketServers() {
 
 const checks = {
   async 'connect-redis'() {
-    const {RedisStore} = require('connect-redis');
+    const {RedisStore} = await import('connect-redis');
     const stores = (await nodeRedis()).map((client) => new RedisStore({client}));
     const sites = stores.map((store) => serve(express()
         .use(require('express-session')({store, secret: 'test', resave: false, saveUninitialized: false}))

@@ -12,3 +12,6 @@ FILE* fopen64(const char* path, const char* mode) {
   const int is_limit = limit && strstr(path, "/sys/fs/cgroup/") == path && strstr(path, "/memory.max");
   return real(is_limit ? limit : path, mode);
 }
+
+// Builds of the C++ library differ in which of the two they call.
+FILE* fopen(const char* path, const char* mode) { return fopen64(path, mode); }

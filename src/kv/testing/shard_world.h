@@ -263,7 +263,7 @@ class ShardWorld {
     const Result<ShardChunk> chunk = source.machine().export_chunk(request);
     if (!chunk.ok()) return;
     started_over += chunk->start_over;
-    if (chance_.chance(0.3) && info.migration_log->plan == plan_.id) {
+    if (chance_.chance(0.3) && info.plan == plan_.id) {
       send(source, TrimMigrationLog{info.shard, info.cursor.log_epoch, info.cursor.log_next});
     }
     const Import import{.shard = info.shard, .plan = info.plan, .step = info.step, .chunk = *chunk};
