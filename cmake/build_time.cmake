@@ -96,6 +96,11 @@ function(flux_build_as target kind)
     target_compile_options(${target} PRIVATE -fsanitize-address-outline-instrumentation)
   endif()
 
+  # Debian's Abseil uses uintptr_t without <cstdint>. The precompiled headers have that, and must come first.
+  set(reuses "$<BOOL:$<TARGET_PROPERTY:PRECOMPILE_HEADERS_REUSE_FROM>>")
+  set(is_disabled "$<BOOL:$<TARGET_PROPERTY:DISABLE_PRECOMPILE_HEADERS>>")
+  target_compile_options(${target} PRIVATE "$<$<OR:$<NOT:${reuses}>,${is_disabled}>:SHELL:-include cstdint>")
+
   # The callbacks of a program that links the client may throw.
   string(REGEX REPLACE "^flux_" "" name ${target})
   if(target IN_LIST FLUX_THROWING OR (name IN_LIST FLUX_CLIENT_LIBRARIES AND NOT FLUX_SANITIZE))
