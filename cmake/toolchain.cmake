@@ -36,6 +36,8 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
 else()
   # Members that have defaults may be left out of a designated initialiser.
   add_compile_options(-Wthread-safety -Wno-missing-designated-field-initializers -Wno-missing-field-initializers)
+  # GCC's standard library asks to unroll loops, which Clang cannot always do.
+  add_compile_options(-Wno-pass-failed)
 endif()
 # Messages name a source by its path in the tree. So ccache also serves a checkout in another place.
 add_compile_options(-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=)

@@ -12,8 +12,6 @@
 namespace flux::kv {
 namespace {
 
-using Kind = Effect::Kind;
-
 // A shorter value or part is sent whole.
 constexpr size_t kPatchedBytesMin = 64;
 
@@ -25,7 +23,7 @@ struct Base {
 
 // The part, or the value of the record. Empty if the effect erases.
 std::string_view bytes_of(const Effect& effect) {
-  if (effect.kind == Kind::kStore) return read_record(effect.value).value().value;  // the run has encoded it
+  if (effect.kind == Effect::Kind::kStore) return read_record(effect.value).value().value;  // the run has encoded it
   return effect.shared_value.empty() ? effect.value : effect.shared_value.view();
 }
 
@@ -41,8 +39,8 @@ size_t use_patches(std::span<Effect> effects, const BatchData& data) {
   absl::flat_hash_map<std::string_view, Base> values, parts;  // they point into `data` and `effects`
   std::vector<std::pair<Effect*, std::string>> patches;
   for (Effect& effect : effects) {
-    if (effect.kind == Kind::kClear) break;
-    const bool is_of_part = effect.kind == Kind::kPutPart || effect.kind == Kind::kErasePart;
+    if (effect.kind == Effect::Kind::kClear) break;
+    const bool is_of_part = effect.kind == Effect::Kind::kPutPart || effect.kind == Effect::Kind::kErasePart;
     auto& bases = is_of_part ? parts : values;
     const std::string_view name = is_of_part ? effect.name : effect.key, bytes = bytes_of(effect);
     const auto known = bases.find(name);
@@ -51,7 +49,7 @@ size_t use_patches(std::span<Effect> effects, const BatchData& data) {
     if (base.bytes.size() < bytes_min && bytes.size() < bytes_min) continue;  // no patch will use either
     // An operator who repeats lost writes needs such a value, even if a later effect carries it.
     if (!is_of_part && replaces_value(effect.cause)) base = {};
-    if (effect.kind == Kind::kStore && bytes.empty()) {
+    if (effect.kind == Effect::Kind::kStore && bytes.empty()) {
       if (base.emptied_by == nullptr) base.emptied_by = &effect;
       bases[name] = base;
       continue;
@@ -61,35 +59,35 @@ size_t use_patches(std::span<Effect> effects, const BatchData& data) {
     if (!is_of_part && read_record(effect.value)->is_spread) continue;
     std::string patch = make_patch(base.bytes, bytes);
     if (patch.size() >= bytes.size()) continue;
-    if (base.emptied_by != nullptr) base.emptied_by->kind = Kind::kSetAside;
+    if (base.emptied_by != nullptr) base.emptied_by->kind = Effect::Kind::kSetAside;
     patches.emplace_back(&effect, std::move(patch));
   }
   size_t saved = 0;
   for (const auto& [effect, patch] : patches) {
     const size_t whole = bytes_of(*effect).size();
-    const bool is_of_part = effect->kind == Kind::kPutPart;
+    const bool is_of_part = effect->kind == Effect::Kind::kPutPart;
     effect->value = effect->value.substr(0, is_of_part ? 0 : effect->value.size() - whole) + patch;
     effect->shared_value = {};
-    effect->kind = is_of_part ? Kind::kPatchPart : Kind::kPatch;
+    effect->kind = is_of_part ? Effect::Kind::kPatchPart : Effect::Kind::kPatch;
     saved += whole - patch.size();
   }
   return saved;
 }
 
 Result<std::optional<Effect>> PatchReader::make_whole(Effect effect) {
-  if (effect.kind == Kind::kPatchPart) {
+  if (effect.kind == Effect::Kind::kPatchPart) {
     FLUX_PROBE("a transaction patches a part");
     std::string base;
     FLUX_TRY(const bool exists, draft_.get_part(effect.name, base));
     std::optional<std::string> part = exists ? apply_patch(base, effect.value) : std::nullopt;
     if (!part) return std::optional<Effect>();
-    effect.kind = Kind::kPutPart;
+    effect.kind = Effect::Kind::kPutPart;
     effect.value = *std::move(part);
     return std::optional(std::move(effect));
   }
   FLUX_TRY(const std::optional<Record> old, draft_.find(effect.key));
   if (!old) return std::optional<Effect>();
-  if (std::exchange(effect.kind, Kind::kStore) == Kind::kSetAside) {
+  if (std::exchange(effect.kind, Effect::Kind::kStore) == Effect::Kind::kSetAside) {
     FLUX_PROBE("a transaction sets a value aside for its patch");
     set_aside_[effect.key] = old->value;
     return std::optional(std::move(effect));
