@@ -41,6 +41,18 @@ def test_lintian_finds_no_error():
     run("lintian", "--no-cfg", "--allow-root", "--fail-on=error", *checked)
 
 
+def test_no_file_is_in_two_packages():
+    lines = [line for package in packages().glob("*.deb") for line in run("dpkg-deb", "-c", package).splitlines()]
+    files = collections.Counter(line.split()[5] for line in lines if not line.startswith("d"))
+    assert files and max(files.values()) == 1, files.most_common(5)
+
+
+def test_the_programs_use_the_runtime_of_their_package():
+    for program in ("fluxkv", "fluxctl"):
+        libraries = run("ldd", unpacked() / "usr/bin" / program)
+        assert f"libstdc++.so.6 => {unpacked()}/" in libraries and f"libgcc_s.so.1 => {unpacked()}/" in libraries
+
+
 def test_the_package_has_what_an_operator_needs():
     root = unpacked()
     assert (root / "DEBIAN/conffiles").read_text().split() == [
