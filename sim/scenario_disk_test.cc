@@ -541,6 +541,26 @@ TEST(Scenario, a_short_disk_keeps_the_snapshot_that_the_tables_lack) {
   EXPECT_EQ(nodes.snapshots_after_short_disk(MissedWrites::kLate), 1U);
 }
 
+TEST(Scenario, a_short_disk_keeps_a_snapshot_that_is_newer_than_the_tables) {
+  constexpr size_t kLate = MissedWrites::kLate;
+  MissedWrites nodes;
+  ASSERT_TRUE(nodes.start(kLate).ok());
+  nodes.settle();
+  nodes.pass(Millis(1'000));
+  nodes.crash(kLate);
+  nodes.pass(Millis(3'000));
+  for (int i = 100; i < 200; ++i, nodes.pass(Millis(10)))
+    ASSERT_TRUE(nodes.put(0, "k" + std::to_string(i), std::string(5'000, 'v')).ok());
+  ASSERT_TRUE(nodes.start(kLate).ok());
+  nodes.until([&] { return nodes.replica(kLate).install().has_value(); });
+  nodes.fs(kLate).fail_once(env::testing::FsOp::kWrite, 1, ErrorCode::kNoSpace, "/rocksdb");
+  nodes.settle();
+  std::string applied;
+  ASSERT_TRUE(nodes.replica(kLate).engine().get_durable(engine::Family::kMeta, kv::kAppliedKey, applied).value());
+  EXPECT_EQ(nodes.snapshots_after_short_disk(kLate), 1U);
+  EXPECT_GE(nodes.replica(kLate).engine().count(), 190U);
+}
+
 TEST(Scenario, a_short_disk_keeps_the_only_snapshot_that_names_the_members) {
   MissedWrites nodes;
   const size_t joined = nodes.join(0);
@@ -558,6 +578,23 @@ TEST(Scenario, a_short_disk_keeps_the_only_snapshot_that_names_the_members) {
   ASSERT_TRUE(nodes.change(0, replace).status.ok());
   nodes.until([&] { return nodes.has_replica(joined) && nodes.replica(joined).core().applied_index() > Index(0); });
   EXPECT_EQ(nodes.snapshots_after_short_disk(joined), 1U);
+}
+
+// As tables they may need far less room. A flush covers only the layers that are sealed.
+TEST(Scenario, layers_are_saved_before_they_make_the_disk_short) {
+  Nodes nodes(80, 1, [](size_t, node::NodeOptions& options) { options.engine = node::EngineKind::kRocksDb; });
+  for (int i = 0; i < 100; ++i) ASSERT_TRUE(nodes.put(0, std::to_string(i), std::string(5'000, 'v')).ok());
+  const auto is_saved = [&] {
+    nodes.pass(Millis(1'000));
+    nodes.in_turn(0, [&] { EXPECT_TRUE(nodes.replica(0).engine().flush().ok()); });
+    std::string applied;
+    return nodes.replica(0).engine().get_durable(engine::Family::kMeta, kv::kAppliedKey, applied).value() &&
+           kv::decode_applied(applied)->id.index == nodes.applied(0);
+  };
+  nodes.watch([&] { ASSERT_FALSE(nodes.node(0).stats().log_full); });
+  EXPECT_FALSE(is_saved());
+  nodes.fs(0).set_capacity(4'600_KiB);
+  EXPECT_TRUE(is_saved());
 }
 
 TEST(Scenario, a_node_starts_although_an_incomplete_snapshot_has_filled_its_disk) {

@@ -89,6 +89,30 @@ TEST_P(QuotaScenario, a_cache_keeps_its_keys_when_one_group_gets_them_all) {
 
 INSTANTIATE_TEST_SUITE_P(Seeds, QuotaScenario, ::testing::Range<uint64_t>(1, 13));
 
+// A scan that has taken long is followed by a far longer pause, unless writes come near to the quota.
+TEST(Scenario, large_writes_shorten_the_pause_between_the_scans_of_a_quota) {
+  Nodes nodes(81, 1, [](size_t, node::NodeOptions& options) { options.engine = node::EngineKind::kRocksDb; });
+  ASSERT_TRUE(nodes.change(0, api::SetQuota{.keyspace = "default", .bytes = 1'000'000}).status.ok());
+  nodes.pass(Millis(1'000));
+  const auto account = nodes.replica(0).admission().quotas().accounts.get()->begin()->second;
+  node::QuotaGuard& guard = nodes.replica(0).writes().quotas();
+  const auto measure = [&](Micros takes) {
+    std::optional<uint64_t> bytes;
+    nodes.in_turn(0, [&] {
+      if (takes > Micros(0)) nodes.loop(0).stall(2, takes);
+      bytes = guard.measure(*account).bytes;
+    });
+    return bytes.value();
+  };
+  ASSERT_TRUE(nodes.put(0, "k", "v").ok());
+  measure(Millis(10));
+  ASSERT_TRUE(nodes.put(0, "k", std::string(1'000, 'v')).ok());
+  nodes.pass(Millis(100));
+  EXPECT_LT(measure(Micros(0)), 1'000U);
+  ASSERT_TRUE(nodes.put(0, "k", std::string(300'000, 'v')).ok());
+  EXPECT_GE(measure(Micros(0)), 300'000U);
+}
+
 }  // namespace
 
 }  // namespace flux::sim

@@ -7,9 +7,11 @@
 
 #include "base/testing/hex.h"
 #include "engine/memory/memory_engine.h"
+#include "engine/rocksdb/rocks_store.h"
 #include "engine/snapshot_file.h"
 #include "env/testing/fake_fs.h"
 #include "env/testing/fake_net.h"
+#include "node/storage/disk_budget.h"
 #include "node/storage/identity.h"
 #include "node/storage/persister.h"
 #include "node/storage/replica_list.h"
@@ -328,6 +330,53 @@ TEST_F(PersisterTest, a_busy_worker_does_not_delay_the_writes_of_another) {
   busy.settle();
   EXPECT_EQ(known_to_busy, log->appended_through());
   EXPECT_EQ(persister.stats().cycles, 2U);
+}
+
+// --- The budget of the disk ------------------------------------------------------------------------------------------
+
+struct StoreWithStats final : engine::RocksStore {
+  Result<std::unique_ptr<engine::Engine>> engine(GroupId) override { return engine::make_memory_engine({}); }
+  Result<std::vector<GroupId>> groups() override { return std::vector<GroupId>(); }
+  Status remove(GroupId) override { return {}; }
+  Status flush() override { return {}; }
+  void reclaim(uint64_t) override {}
+  engine::RocksStats stats() const override { return told; }
+  void limit_memory(uint64_t) override {}
+  uint64_t memory_used() const override { return 0; }
+  engine::RocksStats told;
+};
+
+class DiskBudgetTest : public PersisterTest {
+ protected:
+  DiskBudgetTest() {
+    options.data_dir = "data";
+    options.wal_segment_bytes = 64_KiB;
+    fs.set_free_bytes(1'000_KiB);
+    budget.start(0);
+  }
+
+  StorageOptions options;
+  StoreWithStats store;
+  DiskBudget budget{fs, disk, options, *log, persister, &store};
+};
+
+TEST_F(DiskBudgetTest, a_snapshot_leaves_room_for_what_rocksdb_must_save_first) {
+  const uint64_t room = budget.room_for_snapshot();
+  EXPECT_EQ(room, 1'000_KiB - options.wal_segment_bytes / 4);
+  store.told = {.unsaved_bytes = 300_KiB, .memtable_bytes = 200_KiB};
+  EXPECT_EQ(budget.room_for_snapshot(), room - 500_KiB);
+  store.told = {.unsaved_bytes = 2_MiB};
+  EXPECT_EQ(budget.room_for_snapshot(), 0U);
+  store.told = {.lacks_space = true};
+  EXPECT_EQ(budget.room_for_snapshot(), 0U);
+}
+
+TEST_F(DiskBudgetTest, a_flush_must_fit_into_the_space_of_the_last_survey) {
+  store.told = {.memtable_bytes = 500_KiB};
+  EXPECT_TRUE(budget.check_flush_fits().ok());
+  fs.set_free_bytes(500_KiB);  // nothing would be left for votes
+  budget.survey(idle, 0);
+  EXPECT_EQ(budget.check_flush_fits().code(), ErrorCode::kNoSpace);
 }
 
 }  // namespace
