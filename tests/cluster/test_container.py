@@ -250,3 +250,12 @@ def test_what_a_request_makes_from_stored_data_is_refused_if_it_never_fits():
         for command in ("LRANGE", "list", 0, -1), ("COPY", "list", "copy"), ("EVAL", read, 1, "list"):
             assert not outcome(node, command), command
         assert len(client.lrange("list", 0, 9)) == 10 and client.delete("list") and outcome(node, ("SET", "k", 1))
+
+
+def test_a_copy_that_is_too_large_refuses_no_small_one():
+    with in_containers(512) as cluster:
+        client = connect(cluster.nodes[0])
+        client.mset({"large": NOISE[:60 * MIB], "small": "v" * 100})
+        fill_to(cluster, 340)
+        large, small = client.pipeline(False).copy("large", "a").copy("small", "b").execute(raise_on_error=False)
+        assert "OOM" in str(large) and small == 1, (large, small)

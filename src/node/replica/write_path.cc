@@ -32,6 +32,16 @@ size_t copies_of_next(const WriteQueue& queue) {
   return queue.next_entry_copies() + (bytes > kLargeEntryBytes ? kWeight * bytes : 0);
 }
 
+// The next entry does not fit. If one of its copies is too large by itself, smaller ones stay. Otherwise memory is
+// full.
+std::vector<WriteWaiter> take_copies_without_room(WriteQueue& queue, const Admission& admission) {
+  const auto is_too_large = [&](const WriteWaiter& each) {
+    return each.work.copies && !admission.check_memory_for_copies(each.work.bytes).ok();
+  };
+  if (std::ranges::any_of(queue.next_entry().waiters, is_too_large)) return queue.take_gathered_if(is_too_large);
+  return queue.take_gathered_if([](const WriteWaiter& each) { return each.work.copies; });
+}
+
 // Whether the commands are meant for the group itself, so that no other group could carry them out.
 bool is_about_the_group(std::span<const api::Command> commands) {
   return std::any_of(commands.begin(), commands.end(), [](const api::Command& command) {
@@ -401,8 +411,10 @@ bool WritePath::propose_next(MonoTime now) {
   if (queue_.next_entry_copies() > 0 && core().may_propose().ok()) {
     if (copied_bytes_ == 0 && host_.admission().memory_bytes_max() != 0) host_.wrote_much();
     if (const Status room = host_.admission().check_memory_for_copies(queue_.next_entry_copies()); !room.ok()) {
-      for (WriteWaiter& waiter : queue_.take_gathered_if([](const WriteWaiter& each) { return each.work.copies; }))
-        refuse(std::move(waiter), room);
+      for (WriteWaiter& waiter : take_copies_without_room(queue_, host_.admission())) {
+        const Status own = host_.admission().check_memory_for_copies(waiter.work.bytes);
+        refuse(std::move(waiter), own.ok() ? room : own);
+      }
       return true;
     }
   }
