@@ -41,7 +41,7 @@ else()
 endif()
 # Messages name a source by its path in the tree. So ccache also serves a checkout in another place.
 add_compile_options(-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=)
-add_link_options(-pie -Wl,-z,relro,-z,now)
+add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-pie> -Wl,-z,relro,-z,now)
 
 # Asserts are part of the product: NDEBUG is never defined, FLUX_DCHECK has a switch of its own.
 set(CMAKE_CXX_FLAGS_RELEASE "-O2 -g1")
