@@ -398,6 +398,31 @@ TEST(Failover, a_group_that_has_lost_a_change_of_shards_completes_a_move) {
   }
 }
 
+TEST(Failover, a_group_with_a_staged_shard_makes_up_for_a_lost_keyspace) {
+  Sites sites(1, {.groups = 2});
+  Ledger old_keys(sites, {0}, Millis(1));
+  sites.pass(Millis(60));
+  old_keys.rest();
+  sites.wait_in_step();
+  const ShardId shard = shards_of(sites, 0, kOne).front();
+  const uint64_t plan = begin_move(sites, shard, kTwo);
+  sites.until([&] { return state_at(sites, 0, kTwo, shard) == kv::ShardState::kStaged; });
+  ASSERT_TRUE(sites.change(0, api::ControlPlan{.plan = plan, .verb = "pause"}).status.ok());
+  sites.pass(Millis(500));
+  ASSERT_EQ(state_at(sites, 1, kTwo, shard), kv::ShardState::kStaged);
+  sites.network().set_tap([&](Passing& passing) { return keep_out(passing, kTwo, NodeId(2)); });
+  ASSERT_EQ(sites.change(0, api::CreateKeyspace{.name = "new", .split_at = {}}).status.to_string(), "ok");
+  sites.pass(Millis(3'000));
+  sites.lose_first_site();
+  sites.network().set_tap(nullptr);
+  ASSERT_EQ(outcome(sites.fail_over({1}, Loss::kAccepted)), "serves");
+  sites.pass(Millis(1'000));
+  const api::MoveShard again{.shard = shard, .to = kTwo};
+  ASSERT_EQ(sites.change(1, again).status.to_string(), "ok") << "the recovery has cancelled the first plan";
+  sites.until([&] { return state_at(sites, 1, kTwo, shard) == kv::ShardState::kServing; });
+  old_keys.expect_all(1);
+}
+
 // The standby has all entries of the groups with data, and lacks the newest ones of the controller.
 TEST(Failover, a_controller_that_has_lost_a_keyspace_or_a_split_overtakes_the_groups) {
   const testing::ExpectProbe reached("a recovery finds groups that are ahead of the controller");

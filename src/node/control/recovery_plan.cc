@@ -112,8 +112,10 @@ std::string tear_of_group(const ctrl::State& state, GroupId id, const ReplicaSur
     return fmt::format("group {} has applied configuration {}, which the controller has lost", id, leader.config_num);
   }
   if (leader.config_num < progress.settled) {
+    // A staged copy keeps no group from applying a configuration.
     const auto is_moving = [](const auto& each) {
-      return each.second.state != ShardState::kServing && each.second.state != ShardState::kErasing;
+      const ShardState found = each.second.state;
+      return found != ShardState::kServing && found != ShardState::kErasing && found != ShardState::kStaged;
     };
     if (std::ranges::none_of(leader.shards, is_moving) && can_catch_up(state, id, leader.config_num)) return {};
     return fmt::format("group {} has lost configuration {}, which changed its shards", id, progress.settled);
