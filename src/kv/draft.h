@@ -100,7 +100,7 @@ class Draft final : public types::Store {
     put_raw(family, key, value);
   }
   void erase_raw(engine::Family family, std::string_view key) { batch_.erase(family, key); }
-  // REQUIRES: `family` is neither kData nor kExpiry.
+  // REQUIRES: `family` is not kExpiry. In kData, the keys of the range are erased already.
   void erase_raw_range(engine::Family family, std::string_view low, std::string_view high) {
     batch_.erase_range(family, low, high);
   }

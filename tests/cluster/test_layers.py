@@ -104,6 +104,22 @@ def test_reads_during_the_installation_of_a_snapshot_leave_no_trace():
         assert redis.Redis(port=late.resp, socket_timeout=30).mget(counters) == [b"2"] * len(counters)
 
 
+def test_the_old_copy_of_a_moved_shard_is_erased_in_linear_time():
+    count = 500_000
+    with Cluster(1, "rocksdb", ["--groups", "2"]) as cluster:
+        node = cluster.nodes[0]
+        cluster.ctl("balance", "off")
+        client = redis.Redis(port=node.resp, socket_timeout=60)
+        for first in range(0, count, 10_000):
+            client.mset({f"{{3560}}{number}": 1 for number in range(first, first + 10_000)})  # in slot 0
+        loading = node.processor_seconds()
+        cluster.ctl("shard", "move", "1", "2", "--wait")
+        wait_for("the erasure", lambda: sum(group["keys"] for group in node.status()["groups"][1:]) == count, 120)
+        # The move loads all keys once more, and erases them.
+        assert node.processor_seconds() - loading < 8 * loading, loading
+        assert client.dbsize() == count
+
+
 def fill_tables(node):
     """The first keys are in no layer and no cache afterwards."""
     pipeline = redis.Redis(port=node.resp, socket_timeout=30).pipeline(transaction=False)
