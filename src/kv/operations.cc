@@ -29,6 +29,28 @@ Status check_copy(api::ValueType type, const CollectionHead& head, const api::Si
                       api::name_of(type), elements_max, is_hash ? "fields" : "elements", bytes_max / 1_MiB)};
 }
 
+// Whether the copy of a hash or of a packed collection is made element by element. Cluster version 3 has done so, a
+// feed lists the elements, and only then are the sizes of names checked against a long home.
+bool must_rebuild(const GroupState& state, api::ValueType type, std::string_view destination_key) {
+  const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(destination_key);
+  return state.rules() < kVersion4 || type == api::ValueType::kEtcd || !keyspace ||
+         keyspace->kind != api::KeyspaceKind::kHash || state.has_feed(keyspace->id);
+}
+
+// Returns the generation of the copies.
+Result<std::string> copy_parts(Draft& draft, const std::string& prefix, std::string_view destination_key) {
+  std::vector<std::pair<std::string, std::string>> parts;
+  FLUX_RETURN_IF_ERROR(
+      draft.walk_parts(prefix, api::after_prefix(prefix), [&](std::string_view key, std::string_view part) {
+        return parts.emplace_back(key.substr(prefix.size()), part), true;
+      }));
+  std::string generation = draft.new_generation();
+  const std::string to = home_of(destination_key) + generation;
+  if (to.size() + 8 > kPartKeyBytesMax) return Status(ErrorCode::kTooLarge, "the key is too long for a collection");
+  for (const auto& [key, part] : parts) draft.put_page(destination_key, to + key, part);
+  return generation;
+}
+
 }  // namespace
 
 Status Executor::apply_operation(const api::Operation& operation, Version version, api::CommandResult& result) {
@@ -81,30 +103,26 @@ Status Executor::copy_collection(std::string_view source_key, const Record& sour
   const bool has_expired = source.first_field_deadline <= now_;
   if (has_expired) head = {.count = types::Hash(context, source_key, &source).count()};
   FLUX_RETURN_IF_ERROR(check_copy(source.type, head, context.limits()));
-  if (source.type == api::ValueType::kHash || !source.is_spread) {
+  const bool is_hash = source.type == api::ValueType::kHash;
+  if ((is_hash || !source.is_spread) && (has_expired || must_rebuild(state_, source.type, destination_key))) {
     FLUX_TRY(const std::string contents,
              types::contents_of(context, *types::Value::open(source.type, context, source_key, &source),
                                 has_expired ? context.limits().copied_hash_bytes : SIZE_MAX / 2));
     return create_collection(destination_key, source.type, contents, version, source.deadline);
   }
-  // Pages do not know their key, so they are copied as they are.
-  const std::string from = parts_prefix(source_key, source);
-  std::vector<std::pair<std::string, std::string>> parts;
-  FLUX_RETURN_IF_ERROR(
-      state_.draft.walk_parts(from, api::after_prefix(from), [&](std::string_view key, std::string_view part) {
-        return parts.emplace_back(key.substr(from.size()), part), true;
-      }));
-  const std::string generation = state_.draft.new_generation();
-  const std::string to = home_of(destination_key) + generation;
-  if (to.size() + 8 > kPartKeyBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
-  for (const auto& [key, part] : parts) state_.draft.put_page(destination_key, to + key, part);
-  state_.entry.written_bytes += head.bytes;
-  head.body = generation;
-  std::string value;
-  types::append_head(value, head);
+  // Heads and parts do not know their key, so they are copied as they are.
   Record record = source;
   record.version = version;
-  record.value = value;
+  std::string value;
+  if (source.is_spread) {
+    FLUX_TRY(const std::string generation, copy_parts(state_.draft, parts_prefix(source_key, source), destination_key));
+    head.body = generation;
+    types::append_head(value, head);
+    record.value = value;
+    state_.entry.written_bytes += head.bytes + (is_hash ? head.count * copied_field_bytes(state_.rules()) : 0);
+  } else {
+    state_.entry.written_bytes += record.value.size();
+  }
   FLUX_TRY(const std::optional<Record> old, state_.draft.find(destination_key));
   state_.draft.store(destination_key, record, old, api::unlisted_edits());
   return {};

@@ -9,7 +9,10 @@
 namespace flux::server::resp {
 namespace {
 
-// A key that both databases have waits under a spare name while the other one moves.
+// The RENAME of each key to itself changes nothing, but lets a single run ask the groups for all values.
+//
+// A key that both databases have waits under a spare name while the other one moves. That name is in the slot of the
+// key, if a hashtag can say so, because RENAME then leaves the parts of a collection where they are.
 constexpr std::string_view kSwapText = R"(
 local first, second = ARGV[1], ARGV[2]
 if first == second then return redis.status_reply('OK') end
@@ -17,13 +20,20 @@ redis.call('select', second)
 local of_second = redis.call('keys', '*')
 redis.call('select', first)
 local of_first = redis.call('keys', '*')
-local is_in_first, is_in_second = {}, {}
-for _, key in ipairs(of_first) do is_in_first[key] = true end
-for _, key in ipairs(of_second) do is_in_second[key] = true end
-local spare = 'swapdb'
-while is_in_first[spare] or is_in_second[spare] do spare = spare .. '+' end
+local function ask_for(database, keys)
+  local set = {}
+  redis.call('select', database)
+  for _, key in ipairs(keys) do
+    set[key] = true
+    redis.pcall('rename', key, key)
+  end
+  return set
+end
+local is_in_second, is_in_first = ask_for(second, of_second), ask_for(first, of_first)
 for _, key in ipairs(of_first) do
   if is_in_second[key] then
+    local spare = #key > 1000 and 'swapdb' or '{' .. (string.match(key, '^[^{]*{([^}]+)}') or key) .. '}swapdb'
+    while is_in_first[spare] or is_in_second[spare] do spare = spare .. '+' end
     redis.call('rename', key, spare)
     redis.call('move', spare, second)
     redis.call('select', second)
