@@ -48,6 +48,9 @@ struct Age {
 // A collection of this size comes with its head.
 inline constexpr size_t kSmallCollectionBytes = 32_KiB;
 
+// The answer to a Lock or a Fetch ends after this size, with one more record.
+inline constexpr size_t kFetchedBytesTarget = 4_MiB;
+
 struct WantedKey {
   std::string key;          // or a claim (index/row.h), which any group can lock
   bool needs_value = true;  // false: a large string may be left out
@@ -205,7 +208,7 @@ struct Reply {
 
 // Removes a lock. Stores the effects first if it has this lock version: a late copy of a Lock may have locked the keys
 // again. An abort has the lock version 0. kDataLoss in the result: a recovery has lost a Prepare, or the
-// Lock of a patched key.
+// Lock of a key whose effects build on its old value.
 struct Finish {
   BatchId id;
   Version lock_version;

@@ -90,7 +90,8 @@ Coordinator::Coordinator(TxnHost& host, ReplicaContext& replica, Resolver& resol
       resolver_(resolver),
       quotas_(quotas),
       rng_(replica.rng()),
-      writes_(std::move(writes)) {}
+      writes_(std::move(writes)),
+      batch_jobs_max_(kBatchJobsMax) {}
 
 Coordinator::~Coordinator() {
   lifetime_.end();
@@ -178,6 +179,19 @@ void Coordinator::put_back(std::vector<TxnJob>& jobs, size_t from) {
   start_soon();
 }
 
+// The data of the jobs that are put back was fetched in vain. With large values, each batch of a long queue would fetch
+// far more than it commits.
+void Coordinator::keep_first(TxnBatch& batch, size_t count) {
+  const bool is_large = batch.work()->data.bytes() >= portion(kv::kFetchedBytesTarget);
+  if (count == batch.jobs.size()) {
+    batch_jobs_max_ = std::min(is_large ? batch_jobs_max_ + 1 : 2 * batch_jobs_max_, kBatchJobsMax);
+  } else if (is_large) {
+    FLUX_PROBE("batches get smaller, because their values are large");
+    batch_jobs_max_ = std::max(count, batch.jobs.size() / 4);
+  }
+  put_back(batch.jobs, count);
+}
+
 std::vector<WaitingWrite> Coordinator::take_all() {
   while (!batches_.empty()) {
     for (TxnJob& job : abort(*batches_.begin()->second)) queue_.push_back(std::move(job));
@@ -214,7 +228,7 @@ void Coordinator::start_next() {
   }
   std::vector<TxnJob> jobs, passed;
   std::set<std::pair<uint64_t, uint64_t>> in_sessions;
-  for (size_t bytes = 0; !queue_.empty() && jobs.size() < kBatchJobsMax; queue_.pop_front()) {
+  for (size_t bytes = 0; !queue_.empty() && jobs.size() < batch_jobs_max_; queue_.pop_front()) {
     TxnJob& job = queue_.front();
     const bool awaits_controller = job.catch_up != CatchUp::kDone;
     if (awaits_controller) busy_lanes.insert(job.lane());
@@ -401,7 +415,7 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
   const bool has_run_often = batch.runs >= kSharedRunsMax;
   if (ran.has_missed && !(has_run_often && !ran.answers.empty())) {
     FLUX_PROBE("a batch lacks keys or parts, and runs again");
-    if (has_run_often) batch.is_slow = true, put_back(batch.jobs, 1);
+    if (has_run_often) batch.is_slow = true, keep_first(batch, 1);
     return ask(batch);
   }
   if (!ran.answers.empty()) return decide(batch, std::move(ran));
@@ -420,7 +434,7 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
 // --- Deciding --------------------------------------------------------------------------------------------------------
 
 void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
-  put_back(batch.jobs, ran.answers.size());
+  keep_first(batch, ran.answers.size());
   const bool has_prepare = replica_.state_machine().cluster_version() >= kVersion3;
   batch.divide_effects(ran, has_prepare ? host_.replica_options().prepare_bytes : 0);
   batch.phase = Phase::kPreparing;

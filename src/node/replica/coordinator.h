@@ -116,6 +116,8 @@ class Coordinator {
   // Lets the jobs that are delayed go on apart from the others. Returns false, and does nothing, if all or none are.
   bool split(TxnBatch& batch, absl::FunctionRef<bool(const TxnJob&)> is_delayed);
 
+  // Puts the later jobs of a batch back, and adapts the size of the next batches.
+  void keep_first(TxnBatch& batch, size_t count);
   // Puts the jobs from this place on back to the front of the queue.
   void put_back(std::vector<TxnJob>& jobs, size_t from);
   WriteWaiter release(TxnJob& job);
@@ -135,6 +137,7 @@ class Coordinator {
   std::deque<TxnJob> queue_;
   std::map<uint64_t, std::unique_ptr<TxnBatch>> batches_;  // by number
   uint64_t next_number_ = 1;
+  size_t batch_jobs_max_;
   size_t count_ = 0;                             // of the jobs in the queue and in batches
   size_t bytes_ = 0;                             // likewise
   absl::flat_hash_map<uint64_t, size_t> lanes_;  // to the number of their jobs

@@ -24,7 +24,7 @@ constexpr uint64_t kRepairedAheadMinMs = 1'000;
 constexpr size_t kAskedBytesMax = 16_MiB;
 // A Prepare has about ten copies on its way through the log.
 constexpr size_t kPrepareBytesMax = 1_MiB;
-// An answer with so many keys may have ended early.
+// If an answer with fewer keys ends early, the values are large, and the later requests of a batch may have to wait.
 constexpr size_t kManyKeys = 10'000;
 // The keys of the largest request with the prefixes of their keyspaces, and as much again for claims.
 constexpr size_t kLockedBytesMax = 2 * api::kLargeRequestBytesMax;
@@ -127,6 +127,7 @@ Result<std::vector<TxnBatch::Question>> TxnBatch::take_questions() {
     (is_locked ? fetches[owner].keys : locks[owner].keys).push_back({key, needs_value});
     if (!is_locked) locked_keys_.insert(key), locked_bytes_ += key.size();
   }
+  asked_.insert(asked_.end(), std::make_move_iterator(misses.keys.begin()), std::make_move_iterator(misses.keys.end()));
   for (const api::KeyRange& range : misses.ranges) {
     const std::vector<Placement::Piece> pieces = placement_->pieces_of(range);
     if (pieces.empty()) return no_owner();
@@ -208,7 +209,8 @@ Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply&
   --participant.unanswered;
   if (!is_lock) --unanswered_fetches_;
   for (const kv::Fetched::Key& each : fetched.keys) peeks_.note(each, is_lock);
-  has_many_keys_ = has_many_keys_ || fetched.keys.size() > kManyKeys;
+  if (result.value.size() >= kv::kFetchedBytesTarget && (jobs.size() == 1 || fetched.keys.size() > kManyKeys))
+    asks_again_ = true;
   if (participant.lock_version != Version() && participant.lock_version != fetched.lock_version) {
     return {ErrorCode::kUnavailable, "a lock of the transaction was removed"};
   }
@@ -236,10 +238,13 @@ bool TxnBatch::needs_more() {
     peeking_rounds_ = kPeekingRoundsMax;
     work_->data = {};
     for (const api::KeyRange& range : locked_ranges_) work_->data.add_locked(range);
-  }
-  if (std::exchange(has_many_keys_, false) || is_stale) {
     for (const TxnJob& job : jobs) kv::name_keys(job.program->request, work_->setting, work_->data);
   }
+  if (std::exchange(asks_again_, false)) {
+    FLUX_PROBE("a batch asks again for the keys that an answer has left out");
+    for (const kv::WantedKey& each : asked_) work_->data.need_key(each.key, each.needs_value);
+  }
+  asked_.clear();
   return work_->data.need_rest();
 }
 

@@ -178,7 +178,8 @@ class TxnBatch {
   std::map<GroupId, Participant> participants_;
   absl::flat_hash_set<std::string> locked_keys_;
   size_t locked_bytes_ = 0;
-  bool has_many_keys_ = false;  // in an answer since needs_more()
+  std::vector<kv::WantedKey> asked_;  // since needs_more()
+  bool asks_again_ = false;           // for those of them that an answer has left out
   std::vector<api::KeyRange> locked_ranges_;
   Peeks peeks_;
   size_t unanswered_fetches_ = 0;
