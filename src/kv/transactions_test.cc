@@ -205,6 +205,28 @@ TEST_F(PatchedSteps, do_nothing_if_a_recovery_has_lost_the_lock_of_their_key) {
   EXPECT_TRUE(group.machine().locks().empty());
 }
 
+TEST_F(PatchedSteps, change_no_collection_whose_lock_a_recovery_has_lost) {
+  Effect head{.key = encoded("a")};
+  std::string value;
+  types::append_head(value, {.count = 1, .body = "generation"});
+  append_record(head.value, {.version = Version(1), .value = value, .type = api::ValueType::kHash, .is_spread = true});
+  const Effect effects[] = {head,
+                            {.kind = Effect::Kind::kPutPart, .key = head.key, .name = "part", .value = "v"},
+                            {.kind = Effect::Kind::kErasePart, .key = head.key, .name = "part"},
+                            {.kind = Effect::Kind::kEraseHead, .key = head.key}};
+  for (uint64_t number = 1; Effect effect : effects) {
+    const BatchId id = batch(number++);
+    const Version locked = lock(id, "b");
+    effect.version = locked + 1;
+    const std::string share = sets("b", "new", locked + 1) + write_fields(effect);
+    EXPECT_EQ(step(Finish{id, locked, {.last = locked + 1}, share}).code, ErrorCode::kDataLoss) << id.number;
+    EXPECT_EQ(group.get("a") + group.get("b"), old_value + "(none)") << id.number;
+  }
+  const Version locked = lock(batch(9), "b");
+  EXPECT_TRUE(finish(batch(9), locked, locked + 1, sets("a", "whole", locked + 1)));
+  EXPECT_EQ(group.get("a"), "whole");
+}
+
 TEST_F(Steps, a_group_of_version_3_proposes_no_patch) {
   group.did(SetVersion{kVersion3});
   const std::string patch = write_fields(Effect{.kind = Effect::Kind::kPatchPart});

@@ -20,8 +20,6 @@ using engine::Family;
 
 namespace {
 
-// An answer ends after this size, with one more record.
-constexpr size_t kFetchedBytesTarget = 4_MiB;
 // A string of this size is sent although nobody needs it yet.
 constexpr size_t kSmallValueBytes = 256;
 constexpr size_t kUnwrittenBytesMax = 2_MiB;
@@ -64,6 +62,15 @@ Status check_prepared(std::string_view bytes, ClusterVersion present) {
   };
   if (std::ranges::all_of(effects, is_of_one_key)) return {};
   return {ErrorCode::kCorruption, "an effect of a transaction cannot be prepared"};
+}
+
+// Whether the effect would damage an older value of its key. The head and the parts of a collection must fit each
+// other.
+bool builds_on_old_state(const Effect& effect, ClusterVersion rules) {
+  using enum Effect::Kind;
+  if (effect.needs_base() || rules < kVersion4) return effect.needs_base();
+  if (effect.kind == kStore) return read_record(effect.value).value().is_spread;  // read_effects() has read it
+  return effect.kind == kPutPart || effect.kind == kErasePart || effect.kind == kEraseHead;
 }
 
 Status apply_prepare(const Prepare& step, const Locks& locks, Draft& draft, api::CommandResult& result) {
@@ -306,7 +313,7 @@ Status TxnParticipant::apply_finish(const Finish& step, api::CommandResult& resu
   FLUX_TRY(const std::vector<Effect> effects, read_effects(result.applied ? step.effects : std::string_view()));
   // A recovery may have lost a later Lock of the batch, and the writes before it. Prepares come after all Locks.
   const bool has_bases = std::ranges::all_of(effects, [&](const Effect& effect) {
-    return !effect.needs_base() || state_.locks.holder_of(effect.key) == lock;
+    return !builds_on_old_state(effect, state_.rules()) || state_.locks.holder_of(effect.key) == lock;
   });
   state_.locks.remove(step.id);
   state_.draft.erase_raw(Family::kMeta, meta_key(kLockPrefix, step.id));
