@@ -16,6 +16,8 @@ namespace {
 // Small enough that the requests of clients wait only milliseconds behind a batch.
 constexpr size_t kBatchBytes = 256_KiB;
 constexpr size_t kBatchKeysMax = 4'000;
+// The loads of one request share a record of a feed, which gives each string with its zeros.
+constexpr size_t kBatchZerosMax = 4_MiB;
 constexpr size_t kBatchesUnderWayMax = 8;
 constexpr size_t kUnderWayBytes = 24_MiB;
 constexpr size_t kPieceBytes = 80_KiB;  // at most 10,000 fields
@@ -98,8 +100,10 @@ Status Loader::use_keyspace(api::KeyspaceRef keyspace) {
 
 Status Loader::gather(api::Load load, std::string_view encoded_key) {
   const size_t size = load.key.size() + load.contents.size();
-  if (bytes_.size() + size > kBatchBytes || gathered_.size() == portion(kBatchKeysMax, 5))
+  if (bytes_.size() + size > kBatchBytes || gathered_.size() == portion(kBatchKeysMax, 5) ||
+      gathered_zeros_ + load.zeros > kBatchZerosMax)
     FLUX_RETURN_IF_ERROR(send_gathered());
+  gathered_zeros_ += load.zeros;
   if (gathered_.empty()) bytes_.reserve(std::max(size, kBatchBytes));
   const auto keep = [this](std::string_view text) {
     return std::string_view(bytes_.append(text)).substr(bytes_.size() - text.size());
@@ -134,9 +138,8 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
         load.is_fragment = !contents.empty();
         load.zeros = load.is_fragment ? 0 : zeros;
         load.is_last = is_last && !load.is_fragment;
-        // The loads of one request share a record of a feed, which gives each string with its zeros.
-        if (load.piece == 0 && load.is_last && load.zeros == 0) return gathered = gather(load, encoded_key), false;
-        if (load.piece == 0) load.attempt = target_.connection().entropy();
+        if (load.piece == 0 && (!load.is_last || load.zeros != 0)) load.attempt = target_.connection().entropy();
+        if (load.piece == 0 && load.is_last) return gathered = gather(load, encoded_key), false;
         outcome = send_piece(load);
         ++load.piece;
         if (!outcome.ok() || *outcome != kStaged) return false;
@@ -205,6 +208,7 @@ Status Loader::send_gathered() {
   FLUX_RETURN_IF_ERROR(api::append_request(request, {.commands = gathered_, .keyspace = keyspace_}));
   gathered_.clear();
   bytes_.clear();
+  gathered_zeros_ = 0;
   on_sent_(request.size());
   const size_t batches_max = std::clamp<size_t>(kUnderWayBytes / request.size(), 2, kBatchesUnderWayMax);
   while (under_way_.size() >= batches_max) FLUX_RETURN_IF_ERROR(await_oldest());

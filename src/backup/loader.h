@@ -79,6 +79,7 @@ class Loader {
   std::vector<api::Command> gathered_;
   std::vector<std::string> gathered_keys_;  // encoded; only for on_kept_
   std::string bytes_;  // of their keys and values. Invariant: it is not reallocated while gathered_ points into it
+  size_t gathered_zeros_ = 0;  // that their strings have beside those bytes
   std::string last_key_;
   std::deque<Batch> under_way_;
   std::deque<SentPiece> pieces_;  // of the current value

@@ -349,3 +349,15 @@ def test_a_restore_of_sparse_bitmaps_writes_about_their_bits():
             after = dict(line.split(": ") for line in counts)
         assert int(after["wchar"]) - int(before["wchar"]) < 1 << 20, (before, after)
         assert all(client_of(target).get(key) == client.get(key) for key in client.keys())
+
+
+def test_the_sparse_bitmaps_of_a_restore_share_their_commits():
+    with Cluster(1) as source, Cluster(1) as target, Repository() as repository:
+        client = client_of(source)
+        for number in range(300):
+            client.setbit(number, 1_000_000 + number, 1)
+        repository.create(source)
+        repository.restore(target, "--yes")
+        assert target.nodes[0].group()["last_index"] < 100
+        restored = client_of(target)
+        assert all(restored.get(number) == client.get(number) for number in range(300))
