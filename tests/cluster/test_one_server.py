@@ -346,6 +346,20 @@ def test_databases_are_swapped():
             assert zero.get("both") == b"0"
 
 
+def test_a_script_that_runs_its_arguments_finds_a_database_that_nobody_has_used():
+    body = "return redis.call(unpack(ARGV))"
+    with Cluster(1) as cluster:
+        client = connect(cluster.nodes[0])
+        assert client.mset({"a": 1, "b": 2, "c": 3})
+        client.execute_command("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('move', "
+                               "function(keys, words) return redis.call(words[1], keys[1], words[2]) end)")
+        assert client.eval(body, 0, "MOVE", "a", 2) == 1
+        assert client.evalsha(client.script_load(body), 0, "copy", "b", "b", "db", 13, "replace") == 1
+        assert client.execute_command("FCALL", "move", 1, "c", "move", 4) == 1
+        assert client.eval(body, 0, "select", 5) == b"OK"
+        assert [connect(cluster.nodes[0], db=number).keys() for number in (2, 13, 4)] == [[b"a"], [b"b"], [b"c"]]
+
+
 def test_a_node_of_redis_cluster_swaps_no_databases():
     with Cluster(1, flags=["--resp-cluster", "yes"]) as cluster:
         ask = Wire(cluster.nodes[0])

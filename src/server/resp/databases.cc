@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <memory>
 
+#include "base/text.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -82,15 +83,30 @@ bool Preparation::must_create_database(Session& session, Arguments arguments) {
   return true;
 }
 
-std::vector<std::string> lacking_databases(Session& session, std::span<const std::string_view> selections) {
+std::vector<std::string> lacking_databases_in(Session& session, Arguments call) {
   std::vector<std::string> lacking;
+  const auto has_at = [&](size_t place, std::string_view word) {
+    return call[place].size() == word.size() && equals_ignoring_case(call[place], word);
+  };
+  // The key of a MOVE may be among the script's keys instead.
+  for (size_t at = 4; at < call.size(); ++at) {
+    if (call[at].size() > 2) continue;
+    const bool is_named =
+        has_at(at - 1, "select") || has_at(at - 1, "db") || has_at(at - 1, "move") || has_at(at - 2, "move");
+    if (is_named && lacks_database(session, call[at]) && !std::ranges::contains(lacking, call[at]))
+      lacking.emplace_back(call[at]);
+  }
+  return lacking;
+}
+
+void add_lacking_databases(Session& session, std::span<const std::string_view> selections,
+                           std::vector<std::string>& lacking) {
   for (int number = 1; !selections.empty() && is_numbered_database(std::to_string(number)); ++number) {
     std::string database = std::to_string(number);
     const auto may_be_it = [&](std::string_view each) { return each.empty() || each == database; };
     if (std::ranges::any_of(selections, may_be_it) && lacks_database(session, database))
       lacking.push_back(std::move(database));
   }
-  return lacking;
 }
 
 void Preparation::create_databases(Session& session, Pause pause, std::vector<std::string> databases) {

@@ -39,7 +39,10 @@ class Preparation {
   Result<FunctionSetPtr> found_functions_ = FunctionSetPtr();
 };
 
-// Returns the missing databases among the results of lua::find_selections().
-std::vector<std::string> lacking_databases(Session& session, std::span<const std::string_view> selections);
+// Returns the missing databases that the words of a call name after SELECT, MOVE or DB: a script may run its arguments.
+std::vector<std::string> lacking_databases_in(Session& session, Arguments call);
+// Adds the missing databases among the results of lua::find_selections().
+void add_lacking_databases(Session& session, std::span<const std::string_view> selections,
+                           std::vector<std::string>& lacking);
 
 }  // namespace flux::server::resp

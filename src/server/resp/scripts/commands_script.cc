@@ -279,18 +279,18 @@ bool Preparation::must_prepare_script(Session& session, Arguments arguments) {
   if (session.command().script == ScriptBy::kFunction) return must_prepare_function(session, arguments);
   if (std::exchange(has_prepared_, false) || session.account() == nullptr || !session.command().takes(arguments))
     return false;
-  std::vector<std::string> lacking;
+  std::vector<std::string> lacking = lacking_databases_in(session, arguments);
   if (session.command().script != ScriptBy::kDigest) {
     if (arguments[1].size() <= kScriptBytesMax)
-      lacking = lacking_databases(session, lua::find_selections(arguments[1]));
+      add_lacking_databases(session, lua::find_selections(arguments[1]), lacking);
   } else if (found_script_ = resolve_script(session, session.command(), arguments); found_script_ != nullptr) {
-    lacking = lacking_databases(session, found_script_->selections);
+    add_lacking_databases(session, found_script_->selections, lacking);
   } else if (scripts_of(session) != nullptr && arguments[1].size() == kShaDigits) {
     const std::string sha = lower(arguments[1]);
-    auto fetched = [this, &session, pause = Pause(session, Wait::kScripts), sha](const Status&) mutable {
+    auto fetched = [this, &session, pause = Pause(session, Wait::kScripts), sha, lacking](const Status&) mutable {
       const ScriptPtr script = session.context().scripts->find(sha);
-      create_databases(session, std::move(pause),
-                       script != nullptr ? lacking_databases(session, script->selections) : std::vector<std::string>());
+      if (script != nullptr) add_lacking_databases(session, script->selections, lacking);
+      create_databases(session, std::move(pause), std::move(lacking));
     };
     session.context().scripts->fetch(scripts_of(session), sha, std::move(fetched));
     return true;
