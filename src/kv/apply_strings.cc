@@ -114,7 +114,10 @@ Status Executor::apply_combine_bits(const api::CombineBits& command, Version ver
     }
     if (bytes > bytes_max)
       return {ErrorCode::kTooLarge, fmt::format("BITOP combines at most {} MiB; name fewer keys", bytes_max / 1_MiB)};
-    combine_bits(context, i > 0 || negates ? command.operation : Operation::kOr, sum, string.read(0, string.size()));
+    const bool is_packed = source.live && !source.stored->is_spread;
+    const std::string joined = is_packed ? std::string() : string.read(0, string.size());
+    combine_bits(context, i > 0 || negates ? command.operation : Operation::kOr, sum,
+                 is_packed ? source.stored->value : joined);
   }
   FLUX_RETURN_IF_ERROR(context.failure);
   encode_key(command.destination);

@@ -1,6 +1,7 @@
 #include "kv/bits.h"
 
 #include <algorithm>
+#include <cstring>
 #include <functional>
 
 #include "api/limits.h"
@@ -82,9 +83,15 @@ int64_t count_ones(std::string_view words) { return count_ones_of(words); }
 
 // Replaces the first bytes of `into` by `function` of them and those of `other`.
 void combine_words(std::span<char> into, std::string_view other, auto function) {
+  using Words [[gnu::vector_size(16)]] = uint64_t;  // all processors of x86-64 and ARM64 have such registers
   size_t at = 0;
-  for (; at + 8 <= other.size(); at += 8)
-    put_fixed_at<uint64_t>(&into[at], function(get_fixed_at<uint64_t>(&into[at]), get_fixed_at<uint64_t>(&other[at])));
+#pragma GCC unroll 4
+  for (Words ours, theirs; at + sizeof(Words) <= other.size(); at += sizeof(Words)) {
+    std::memcpy(&ours, &into[at], sizeof(Words));
+    std::memcpy(&theirs, &other[at], sizeof(Words));
+    ours = function(ours, theirs);
+    std::memcpy(&into[at], &ours, sizeof(Words));
+  }
   for (; at < other.size(); ++at) into[at] = static_cast<char>(function(into[at], other[at]));
 }
 

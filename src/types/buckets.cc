@@ -65,11 +65,16 @@ Buckets::Slot Buckets::find(std::string_view name) const {
   Slot slot{.place = place_of(name)};
   slot.bucket = number_of(range_of(slot.place, state_.count).first);
   const Page& page = pages_.read(slot.bucket);
-  for (const size_t size = page.size(); slot.index < size; ++slot.index) {
-    const Item item = page.item(slot.index);
-    if (has_name(item, name, slot.place)) return slot.item = item, slot;
-  }
+  slot.index = index_in(page, name, slot.place);
+  if (slot.index < page.size()) slot.item = page.item(slot.index);
   return slot;
+}
+
+size_t Buckets::index_in(const Page& page, std::string_view name, uint32_t place) const {
+  for (size_t index = 0;; ++index) {
+    index = page.find(index, shape_.name_offset, name);
+    if (index == page.size() || !page.item(index).is_cut || has_name(page.item(index), name, place)) return index;
+  }
 }
 
 bool Buckets::has_room(const Page& page) const {
@@ -157,8 +162,7 @@ std::vector<bool> Buckets::find_all(const Names& names) const {
     pages_.context().count();
     const uint32_t before = std::exchange(first, range_of(place, state_.count).first);
     if (page == nullptr || first != before) page = &peek(first, scratch);
-    for (size_t i = 0, size = page->size(); i < size && !found[index]; ++i)
-      found[index] = has_name(page->item(i), names[index], place);
+    found[index] = index_in(*page, names[index], place) < page->size();
   }
   return found;
 }

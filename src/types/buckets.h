@@ -75,6 +75,8 @@ class Buckets {
   };
   // Ordered by place, and then by index.
   std::vector<Placed> by_place(const Names& names) const;
+  // The index of the item with a name; page.size() if there is none.
+  size_t index_in(const Page& page, std::string_view name, uint32_t place) const;
   const Page& peek(uint32_t first, Page& scratch) const;
   // The bucket of a place in a table of `count` buckets.
   static Range range_of(uint32_t place, uint64_t count);

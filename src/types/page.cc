@@ -1,6 +1,8 @@
 #include "types/page.h"
 
+#include <bit>
 #include <charconv>
+#include <utility>
 
 #include "base/text.h"
 
@@ -15,7 +17,29 @@ char* put_varint(char* out, uint64_t value) {
   return out;
 }
 
+// Texts of one size mostly differ near one of their ends, so this spares the comparison of all their bytes.
+uint64_t both_ends_of(const char* text, size_t size) {
+  if (size >= 8) return get_fixed_at<uint64_t>(text) ^ std::rotl(get_fixed_at<uint64_t>(text + size - 8), 29);
+  if (size >= 4) return get_fixed_at<uint32_t>(text) | uint64_t{get_fixed_at<uint32_t>(text + size - 4)} << 32;
+  return size == 0 ? 0 : static_cast<uint8_t>(text[size - 1]);
+}
+
 }  // namespace
+
+size_t Page::find(size_t from, size_t offset, std::string_view name) const {
+  const char* const data = bytes_.data();
+  const size_t count = size(), ends = ends_at(), items = ends + 2 * count, page_end = bytes_.size();
+  const uint64_t wanted = both_ends_of(name.data(), name.size());
+  for (size_t end = end_of(from); from < count; ++from) {
+    const auto raw = get_fixed_at<uint16_t>(data + ends + 2 * from);
+    if ((raw & kCut) != 0) return from;
+    const size_t begin = std::exchange(end, items + raw) + offset;
+    if (begin + name.size() != end || end > page_end) continue;
+    if (both_ends_of(data + begin, name.size()) == wanted && std::string_view(data + begin, name.size()) == name)
+      return from;
+  }
+  return count;
+}
 
 bool Page::open() {
   if (bytes_.empty()) return true;

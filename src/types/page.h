@@ -61,6 +61,8 @@ class Page {
     const size_t end = end_of(place + 1), begin = std::min(end_of(place), end);
     return {.bytes = {bytes_.data() + begin, end - begin}, .is_cut = (raw_end(place) & kCut) != 0};
   }
+  // Returns the first place from `from` on whose item is cut, or is `name` behind `offset` bytes; else size().
+  size_t find(size_t from, size_t offset, std::string_view name) const;
   // The number at an offset in an item of a page above level 0; 0 if it is outside the page.
   [[gnu::always_inline]] uint64_t number_in(size_t place, size_t offset) const {
     const char* const ends = bytes_.data() + header_bytes(1);

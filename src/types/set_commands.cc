@@ -139,6 +139,7 @@ void filter_set(Keys& keys, const Set& set, std::span<const Set* const> others, 
     do place = set.visit_from(place, [&](std::string_view member) { members.add(member); });
     while (place != 0 && members.size() < wanted && !members.is_full());
     for (const Set* const other : others) {
+      if (members.size() == 0) break;
       const std::vector<bool> found = other->contains_each(members);
       Names left;
       for (size_t i = 0; i < members.size(); ++i) {
@@ -162,9 +163,12 @@ void combine_sets(Keys& keys, size_t first, Combination how, Take take) {
   for (size_t i = first; i < keys.size(); ++i) sets.push_back(&keys.open<Set>(i));
   if (sets.empty()) return;
   if (how == Combination::kIntersection) std::iter_swap(sets.begin(), std::ranges::min_element(sets, {}, &Set::size));
+  const bool is_empty = how == Combination::kDifference && std::ranges::count(sets, sets.front()) > 1;
+  absl::flat_hash_set<const Set*> seen;
+  std::erase_if(sets, [&](const Set* set) { return !seen.insert(set).second; });
   const size_t walked = how == Combination::kUnion ? sets.size() : 1;
   for (const Set* const set : std::span(sets).first(walked)) {
-    if (keys.allows(set->size()))
+    if (keys.allows(set->size()) && !is_empty)
       filter_set(keys, *set, std::span(sets).subspan(walked), how == Combination::kIntersection, take);
   }
 }

@@ -39,6 +39,12 @@ struct Source {
     if (plain == nullptr) return sorted->visit({0, size()}, Direction::kForward, take);
     plain->visit_all([&](std::string_view member) { take({member, 1}); });
   }
+  // Visits some members from a place on, and returns the next place, or 0 after the last.
+  uint32_t visit_from(uint32_t from, SortedSet::Visitor take) const {
+    if (plain == nullptr) return sorted->visit_from(from, take);
+    return plain->visit_from(from, [&](std::string_view member) { take({member, 1}); });
+  }
+  bool is_same_as(const Source& other) const { return plain == other.plain && sorted == other.sorted; }
 };
 
 struct Combining {
@@ -93,11 +99,29 @@ struct Combining {
 
   double weighted(double score, const Source& source) const { return counts ? source.weight : score * source.weight; }
 
+  // Stops at the limit.
+  uint64_t count_intersection(Keys& keys) const {
+    const std::vector<Source> sources = open_sources(keys, 0, Algebra::kIntersection);
+    if (sources.empty() || !keys.allows(sources.front().size())) return 0;
+    const uint64_t most = limit == 0 ? UINT64_MAX : limit;
+    uint64_t count = 0;
+    const auto take = [&](Scored each) {
+      const auto has_it = [&](const Source& other) { return other.score_of(each.member).has_value(); };
+      if (count < most && std::ranges::all_of(std::span(sources).subspan(1), has_it)) ++count;
+    };
+    uint32_t place = 0;
+    do place = sources.front().visit_from(place, take);
+    while (place != 0 && count < most);
+    return count;
+  }
+
   // Returns the scores and the members of the result, in order.
   std::vector<std::pair<double, std::string>> combine(Keys& keys, size_t first, Algebra algebra) const {
     const std::vector<Source> sources = open_sources(keys, first, algebra);
     std::vector<std::pair<double, std::string>> result;
     if (sources.empty() || !keys.allows(sources.front().size())) return result;
+    const auto is_first = [&](const Source& source) { return source.is_same_as(sources.front()); };
+    if (algebra == Algebra::kDifference && std::ranges::count_if(sources, is_first) > 1) return result;
     if (algebra == Algebra::kUnion) {
       // Growing would move all members at once, and `places` points into them.
       uint64_t most = 0;
@@ -140,9 +164,8 @@ struct SortedCombine {
   static void fields(auto& self, auto& io) { io(self.combining); }
   static SortedCombine parse(Args& args) { return {Combining::parse(args, algebra, output)}; }
   void run(Keys& keys, Answer& answer) const {
+    if (output == Output::kCount) return answer.integer(combining.count_intersection(keys));
     const auto members = combining.combine(keys, output == Output::kStore ? 1 : 0, algebra);
-    if (output == Output::kCount)
-      return answer.integer(std::min(members.size(), combining.limit == 0 ? SIZE_MAX : combining.limit));
     if (output == Output::kStore) {
       constexpr std::string_view kEvents[] = {"zunionstore", "zinterstore", "zdiffstore"};
       SortedSet& result = keys.create<SortedSet>(0);

@@ -174,11 +174,23 @@ void Leaf::prefetch(uint64_t hash) const {
 
 std::vector<Leaf::Record> Leaf::records() const {
   std::vector<Record> out;
-  out.reserve(count_);
+  append_records(out);
+  return out;
+}
+
+void Leaf::append_records(std::vector<Record>& out) const {
+  out.reserve(out.size() + count_);
   for (size_t i = 0; i < slot_count_; ++i) {
     if (slots_[i] != 0) out.push_back(record_at(place_of(slots_[i])));
   }
-  return out;
+}
+
+void Leaf::prefetch_records() const {
+  constexpr size_t kSlotsMax = 32;
+  if (slot_count_ > kSlotsMax) return;
+  for (const uint32_t slot : std::span(slots_, slot_count_)) {
+    if (slot != 0) __builtin_prefetch(arena_ + place_of(slot));
+  }
 }
 
 std::string Leaf::smallest_key() const {

@@ -60,10 +60,15 @@ class Leaf final : public CowNode {
   };
   // All records, in no particular order.
   std::vector<Record> records() const;
+  void append_records(std::vector<Record>& out) const;
+  // Load into the processor's cache what these read first: the slots, and then the records of a small leaf.
+  void prefetch_slots() const { __builtin_prefetch(slots_); }
+  void prefetch_records() const;
   // The records in the order of their keys, for record_of(). The leaf keeps this order, and brings it up to date for as
   // long as it is asked for now and then. Valid until the leaf changes. Only the writing thread may call this.
   std::span<const uint16_t> order() const;
   Record record_of(uint16_t ordered) const { return record_at(place_of(ordered)); }
+  void prefetch_record_of(uint16_t ordered) const { __builtin_prefetch(arena_ + place_of(ordered)); }
   // The number of records below a key. REQUIRES: the leaf has not changed since order().
   size_t rank_of(std::string_view key) const;
   // Moves the upper half of the keys to a new leaf. REQUIRES: count() >= 2.

@@ -7,6 +7,18 @@ namespace {
 
 // The order of a smaller leaf is not worth its memory.
 constexpr size_t kOrderedRecordsMin = 8;
+constexpr size_t kPrefetchedRecords = 8;
+
+// A walk is a chain of cache misses: bucket, leaf, slots, records. Each call takes one of these steps for each of four
+// later buckets, so that their misses overlap.
+void prefetch_after(const Root& root, uint32_t number) {
+  constexpr uint32_t kDistance = 3;
+  if (number + 4 * kDistance >= kBucketCount) return;
+  if (const Bucket* const bucket = root.bucket(number + 4 * kDistance)) __builtin_prefetch(bucket);
+  if (const Bucket* const bucket = root.bucket(number + 3 * kDistance)) __builtin_prefetch(bucket->leaf(0).get());
+  if (const Bucket* const bucket = root.bucket(number + 2 * kDistance)) bucket->leaf(0)->prefetch_slots();
+  if (const Bucket* const bucket = root.bucket(number + kDistance)) bucket->leaf(0)->prefetch_records();
+}
 
 bool after(const Leaf::Record& a, const Leaf::Record& b) { return a.key > b.key; }
 
@@ -30,6 +42,7 @@ void TableWalk::next() {
     heap_.pop_back();
   } else {
     ordered_ = ordered_.subspan(1);
+    if (ordered_.size() > kPrefetchedRecords) ordered_leaf_->prefetch_record_of(ordered_[kPrefetchedRecords]);
   }
   settle();
 }
@@ -39,7 +52,7 @@ void TableWalk::settle() {
   if (valid()) record_ = ordered_.empty() ? heap_.front() : ordered_leaf_->record_of(ordered_.front());
 }
 
-// Loads the records of the current leaf, from `from` on.
+// Loads the records of the current leaf, from `from` on. REQUIRES: !valid().
 void TableWalk::load(std::string_view from) {
   const Leaf& leaf = *root_->bucket(bucket_)->leaf(leaf_);
   if (thread_ == Thread::kWriter && leaf.count() >= kOrderedRecordsMin) {
@@ -48,8 +61,8 @@ void TableWalk::load(std::string_view from) {
     if (!from.empty()) ordered_ = ordered_.subspan(leaf.rank_of(from));
     return;
   }
-  heap_ = leaf.records();
-  std::erase_if(heap_, [&](const Leaf::Record& record) { return record.key < from; });
+  leaf.append_records(heap_);
+  if (!from.empty()) std::erase_if(heap_, [&](const Leaf::Record& record) { return record.key < from; });
   std::make_heap(heap_.begin(), heap_.end(), after);
 }
 
@@ -65,6 +78,7 @@ void TableWalk::load_next_leaf() {
     if (!root_->pages[bucket_ >> 8]) {
       bucket_ |= 0xFF;
     } else if (root_->bucket(bucket_) != nullptr) {
+      prefetch_after(*root_, bucket_);
       load("");
       return;
     }
