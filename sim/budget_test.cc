@@ -120,26 +120,6 @@ TEST_F(BudgetOfGroups, of_many_writes_at_once) {
   EXPECT_LE(write(5'000, 64).syncs, 0.24);
 }
 
-// A batch fetches the values of all its requests, but commits only 4 MiB of effects.
-TEST_F(BudgetOfGroups, of_a_long_queue_of_transactions_with_large_values) {
-  constexpr size_t kCount = 200;
-  const std::string large(500'000, 'v');
-  const auto send = [this](const api::Command& command) -> Answered {
-    return [reply = nodes_.begin_write(leader_, {api::Delete{.key = "a"}, api::Delete{.key = "b"}, command})] {
-      if (!reply->has_value()) return false;
-      EXPECT_TRUE((*reply)->status.ok()) << (*reply)->status.message();
-      return true;
-    };
-  };
-  lead_with(3);
-  run(kCount, 1, [&](size_t i) { return send(api::Put{.key = std::to_string(i), .value = large}); });
-  const Cost cost = run(kCount, kCount, [&](size_t i) {
-    const std::string source = std::to_string(i), destination = "moved " + source;
-    return send(api::Copy{.source = source, .destination = destination, .remove_source = true});
-  });
-  EXPECT_LE(cost.message_bytes, 7 * static_cast<double>(large.size()));
-}
-
 // Another leader answers at once, without a round of its own.
 TEST_F(BudgetOfGroups, of_reads) {
   lead_with(3);

@@ -76,8 +76,7 @@ Result<bool> erase_piece(GroupState& state, const ShardInfo& shard, size_t keys_
     FLUX_TRY(const bool more, walk.next(key, record));
     if (!more) break;
     if (erased == keys_max) {
-      // Otherwise the next walk would step over the marks that RocksDB keeps for all keys that were erased so far.
-      state.draft.erase_raw_range(engine::Family::kData, shard.start, key);
+      state.draft.note_emptied(shard.start, key);
       return false;
     }
     state.draft.erase(key, record);

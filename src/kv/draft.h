@@ -69,6 +69,11 @@ class Draft final : public types::Store {
   // Erases [low, high), an empty `high` being no bound, and returns the number of keys erased.
   // Fast for millions of keys, except that RocksDB reads them.
   Result<uint64_t> erase_data(std::string_view low, std::string_view high);
+  // Lets later walks pass the range at once. Otherwise they step over the mark that RocksDB keeps for each erased key.
+  // REQUIRES: no key is left in [low, high).
+  void note_emptied(std::string_view low, std::string_view high) {
+    batch_.erase_range(engine::Family::kData, low, high, 0);
+  }
   // The number of keys after this round.
   uint64_t count() const;
   size_t unwritten_bytes() const { return batch_.bytes(); }
@@ -100,7 +105,7 @@ class Draft final : public types::Store {
     put_raw(family, key, value);
   }
   void erase_raw(engine::Family family, std::string_view key) { batch_.erase(family, key); }
-  // REQUIRES: `family` is not kExpiry. In kData, the keys of the range are erased already.
+  // REQUIRES: `family` is neither kData nor kExpiry.
   void erase_raw_range(engine::Family family, std::string_view low, std::string_view high) {
     batch_.erase_range(family, low, high);
   }

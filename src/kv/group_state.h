@@ -122,7 +122,7 @@ struct GroupState {
   Version last_version;
   // Versions never go back, so after a repair they are ahead of the clock. This is then the newest stamp since.
   WallMillis own_clock = kNoOwnClock;
-  WallMillis next_deadline{0};                 // no served key expires earlier
+  WallMillis next_deadline{0};                 // StateMachine::due() begins here at the latest
   WallMillis locked_deadline = types::kNever;  // the earliest one that was skipped for a lock
   bool has_unwritten = false;
   EntryState entry;

@@ -184,9 +184,12 @@ Result<std::optional<std::string>> StateMachine::get_system(std::string_view nam
 Result<std::vector<Overdue>> StateMachine::due(WallMillis wall, size_t keys_max) {
   FLUX_CHECK(!state_.has_unwritten);
   std::vector<Overdue> found;
-  // No key that is served has an earlier deadline. RocksDB would have to step over all deadlines that were deleted.
-  auto it = state_.engine.iterate(Family::kExpiry, expiry_key(state_.next_deadline, {}), {});
-  state_.next_deadline = WallMillis(UINT64_MAX);
+  // No key that is served comes earlier. RocksDB would have to step over all deadlines that were deleted, and millions
+  // of keys may share one.
+  const std::string from =
+      std::min(expiry_key(state_.next_deadline, {}), expiry_key(first_due_.deadline, first_due_.encoded_key));
+  auto it = state_.engine.iterate(Family::kExpiry, from, {});
+  state_.next_deadline = first_due_.deadline = types::kNever;
   for (; it->valid(); it->next()) {
     FLUX_TRY(const ExpiryEntry entry, read_expiry_key(it->key()));
     if (entry.deadline <= wall && !state_.serves(entry.encoded_key)) continue;  // the shard's owner expires it
@@ -196,14 +199,14 @@ Result<std::vector<Overdue>> StateMachine::due(WallMillis wall, size_t keys_max)
       continue;
     }
     if (entry.deadline > wall || found.size() == keys_max) {
-      state_.next_deadline = entry.deadline;
+      if (found.empty()) state_.next_deadline = entry.deadline;
       break;
     }
     found.push_back({.encoded_key = std::string(entry.encoded_key), .deadline = entry.deadline});
   }
   FLUX_RETURN_IF_ERROR(it->status());
   // The same keys stay due until their expiry is applied, so the next call must find them again.
-  if (!found.empty()) state_.next_deadline = std::min(state_.next_deadline, found.front().deadline);
+  if (!found.empty()) first_due_ = found.front();
   return found;
 }
 

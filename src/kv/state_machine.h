@@ -136,7 +136,7 @@ class StateMachine final : private GroupCommands {
   Result<std::optional<std::string>> get_system(std::string_view name);
 
   // No key expires before this time. WallMillis(UINT64_MAX): no key ever does.
-  WallMillis next_deadline() const { return state_.next_deadline; }
+  WallMillis next_deadline() const { return std::min(state_.next_deadline, first_due_.deadline); }
   // Returns up to `keys_max` keys whose deadline is at or before `wall`, earliest first, and updates next_deadline().
   // REQUIRES: !has_unwritten().
   Result<std::vector<Overdue>> due(WallMillis wall, size_t keys_max);
@@ -172,6 +172,8 @@ class StateMachine final : private GroupCommands {
   TxnParticipant transactions_{executor_};
   Reader reader_{state_};
   bool has_check_ = false;
+  // The first key that due() has returned. GroupState::next_deadline covers only the keys before it in the index.
+  Overdue first_due_{.encoded_key = {}, .deadline = types::kNever};
   // Requests are decoded this many at a time. Both are reused, to save allocations.
   std::array<api::DecodedRequest, kWindow> window_;
   api::DecodedRequest proposal_;

@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import time
 
 import redis
 
@@ -116,8 +117,26 @@ def test_the_old_copy_of_a_moved_shard_is_erased_in_linear_time():
         cluster.ctl("shard", "move", "1", "2", "--wait")
         wait_for("the erasure", lambda: sum(group["keys"] for group in node.status()["groups"][1:]) == count, 120)
         # The move loads all keys once more, and erases them.
-        assert node.processor_seconds() - loading < 8 * loading, loading
+        assert node.processor_seconds() - loading < 4 * loading, loading
         assert client.dbsize() == count
+
+
+def test_keys_that_share_a_deadline_expire_in_linear_time():
+    count = 500_000
+    with Cluster(1, "rocksdb", ["--groups", "1"]) as cluster:
+        node = cluster.nodes[0]
+        client = redis.Redis(port=node.resp, socket_timeout=60)
+        store = "for i = ARGV[1], ARGV[1] + 9999 do redis.call('set', i, 1, 'pxat', ARGV[2]) end"
+        deadline = int((time.time() + 3600) * 1000)
+        for first in range(0, count, 10_000):
+            client.eval(store, 0, first, deadline)
+        loading = node.processor_seconds()
+        node.terminate()
+        preload(node, "wrong_clock", CLOCK_AHEAD="7200")
+        node.start()
+        cluster.wait_ready()
+        wait_for("the expiry", lambda: node.group()["keys"] == 0, 120)
+        assert node.processor_seconds() < 4 * loading, loading
 
 
 def fill_tables(node):
