@@ -240,7 +240,7 @@ Result<bool> BatchData::get(engine::Family family, std::string_view key, std::st
   const bool is_of_parts = family == engine::Family::kParts;
   const Table& table = is_of_parts ? parts_ : records_;
   if (const auto found = table.items.find(key); found != table.items.end()) return value = found->second, true;
-  if (!is_of_parts) return need_key(key, true), false;
+  if (!is_of_parts) return need_key(key, false), false;  // only the command knows whether it needs the value
   if (table.known.has(key) || collection_of(key) == collections_.end()) return false;
   return miss(true, key, {});
 }

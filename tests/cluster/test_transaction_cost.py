@@ -113,6 +113,30 @@ def test_a_swap_of_much_data_needs_few_runs():
         assert node.processor_seconds() < 8 * PATIENCE
 
 
+def test_a_long_queue_of_transactions_with_large_values_shares_its_batches():
+    count = 200
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        client, other = connect(node.resp), connect(node.resp, db=1)
+        for key in range(count):
+            client.set(key, b"v" * 500_000)
+        assert other.dbsize() == 0
+        loading = node.processor_seconds()
+        assert run(client, [("MOVE", key, 1) for key in range(count)]) == [1] * count
+        # If each batch fetched all that it can and committed a few requests, this would take ten times as long as the load.
+        assert node.processor_seconds() - loading < 5 * loading, loading
+
+
+def test_a_script_does_not_fetch_the_values_that_it_only_declares():
+    keys = [f"key{number}" for number in range(300)]
+    with Cluster(1, "rocksdb", SPREAD) as cluster:
+        client = connect(cluster.nodes[0].resp)
+        for key in keys:
+            client.set(key, b"v" * 1_000_000)
+        count = "local n = 0 for _, key in ipairs(KEYS) do n = n + redis.call('del', key) end return n"
+        assert client.eval(count, len(keys), *keys) == len(keys)
+
+
 def crossing_findings(node, headers=None):
     findings = json.loads(http("GET", node.http, "/cluster/findings", headers=headers)[1])["findings"]
     return [each for each in findings if each["kind"] == "crossing_prefix"]

@@ -209,7 +209,10 @@ Status TxnBatch::take_answer(GroupId group, bool is_lock, const api::WriteReply&
   --participant.unanswered;
   if (!is_lock) --unanswered_fetches_;
   for (const kv::Fetched::Key& each : fetched.keys) peeks_.note(each, is_lock);
-  if (result.value.size() >= kv::kFetchedBytesTarget && (jobs.size() == 1 || fetched.keys.size() > kManyKeys))
+  // A script may not need the values that it declares, nor all that a void run has missed.
+  const bool are_needed =
+      jobs.size() == 1 && runs > runs_when_named_ && work_->data.bytes() < api::kFetchedBytesMax / 2;
+  if (result.value.size() >= kv::kFetchedBytesTarget && (are_needed || fetched.keys.size() > kManyKeys))
     asks_again_ = true;
   if (participant.lock_version != Version() && participant.lock_version != fetched.lock_version) {
     return {ErrorCode::kUnavailable, "a lock of the transaction was removed"};
@@ -236,6 +239,7 @@ bool TxnBatch::needs_more() {
   if (is_stale) {
     FLUX_PROBE("a key has changed between its peek and its Lock");
     peeking_rounds_ = kPeekingRoundsMax;
+    runs_when_named_ = runs;
     work_->data = {};
     for (const api::KeyRange& range : locked_ranges_) work_->data.add_locked(range);
     for (const TxnJob& job : jobs) kv::name_keys(job.program->request, work_->setting, work_->data);

@@ -180,6 +180,7 @@ class TxnBatch {
   size_t locked_bytes_ = 0;
   std::vector<kv::WantedKey> asked_;  // since needs_more()
   bool asks_again_ = false;           // for those of them that an answer has left out
+  uint32_t runs_when_named_ = 0;      // when the keys that the jobs name were last asked for
   std::vector<api::KeyRange> locked_ranges_;
   Peeks peeks_;
   size_t unanswered_fetches_ = 0;
