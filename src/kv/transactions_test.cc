@@ -213,7 +213,7 @@ TEST_F(PatchedSteps, change_no_collection_whose_lock_a_recovery_has_lost) {
   const Effect effects[] = {head,
                             {.kind = Effect::Kind::kPutPart, .key = head.key, .name = "part", .value = "v"},
                             {.kind = Effect::Kind::kErasePart, .key = head.key, .name = "part"},
-                            {.kind = Effect::Kind::kEraseHead, .key = head.key}};
+                            {.kind = Effect::Kind::kEraseHead, .cause = api::ChangeCause::kRename, .key = head.key}};
   for (uint64_t number = 1; Effect effect : effects) {
     const BatchId id = batch(number++);
     const Version locked = lock(id, "b");
@@ -225,6 +225,11 @@ TEST_F(PatchedSteps, change_no_collection_whose_lock_a_recovery_has_lost) {
   const Version locked = lock(batch(9), "b");
   EXPECT_TRUE(finish(batch(9), locked, locked + 1, sets("a", "whole", locked + 1)));
   EXPECT_EQ(group.get("a"), "whole");
+  const Version again = lock(batch(10), "b");
+  const Effect deletion{
+      .kind = Effect::Kind::kEraseHead, .cause = api::ChangeCause::kDelete, .version = again + 1, .key = head.key};
+  EXPECT_TRUE(finish(batch(10), again, again + 1, write_fields(deletion)));
+  EXPECT_EQ(group.get("a"), "(none)");
 }
 
 TEST_F(Steps, a_group_of_version_3_proposes_no_patch) {

@@ -69,8 +69,9 @@ Status check_prepared(std::string_view bytes, ClusterVersion present) {
 bool builds_on_old_state(const Effect& effect, ClusterVersion rules) {
   using enum Effect::Kind;
   if (effect.needs_base() || rules < kVersion4) return effect.needs_base();
-  if (effect.kind == kStore) return read_record(effect.value).value().is_spread;  // read_effects() has read it
-  return effect.kind == kPutPart || effect.kind == kErasePart || effect.kind == kEraseHead;
+  if (effect.kind == kStore) return read_record(effect.value).value().is_spread;    // read_effects() has read it
+  if (effect.kind == kEraseHead) return effect.cause == api::ChangeCause::kRename;  // the new key may have its parts
+  return effect.kind == kPutPart || effect.kind == kErasePart;
 }
 
 Status apply_prepare(const Prepare& step, const Locks& locks, Draft& draft, api::CommandResult& result) {
