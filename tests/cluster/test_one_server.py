@@ -1,5 +1,6 @@
 """Goal: behind a load balancer, what a client counts, lists or sets at one node or gateway holds for all."""
 import contextlib
+import json
 import socket
 import time
 
@@ -347,13 +348,19 @@ def test_databases_are_swapped():
 
 
 def test_a_script_that_runs_its_arguments_finds_a_database_that_nobody_has_used():
+    def keyspaces():
+        return [each["name"] for each in json.loads(cluster.ctl("-o", "json", "keyspace", "list"))]
+
     body = "return redis.call(unpack(ARGV))"
     with Cluster(1) as cluster:
         client = connect(cluster.nodes[0])
         assert client.mset({"a": 1, "b": 2, "c": 3})
         client.execute_command("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('move', "
                                "function(keys, words) return redis.call(words[1], keys[1], words[2]) end)")
+        assert client.eval("return redis.call('echo', ARGV[1])", 0, "move", "rook", 7) == b"move"
+        assert "7" not in keyspaces()
         assert client.eval(body, 0, "MOVE", "a", 2) == 1
+        assert "2" in keyspaces()
         assert client.evalsha(client.script_load(body), 0, "copy", "b", "b", "db", 13, "replace") == 1
         assert client.execute_command("FCALL", "move", 1, "c", "move", 4) == 1
         assert client.eval(body, 0, "select", 5) == b"OK"

@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "base/text.h"
+#include "lua/script_calls.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -99,14 +100,24 @@ std::vector<std::string> lacking_databases_in(Session& session, Arguments call) 
   return lacking;
 }
 
-void add_lacking_databases(Session& session, std::span<const std::string_view> selections,
-                           std::vector<std::string>& lacking) {
+std::vector<std::string> lacking_databases(Session& session, std::string_view text,
+                                           std::span<const std::string_view> selections,
+                                           std::vector<std::string> of_call) {
+  std::vector<std::string> lacking;
+  if (!of_call.empty() && !lua::find_calls(text)) lacking = std::move(of_call);
   for (int number = 1; !selections.empty() && is_numbered_database(std::to_string(number)); ++number) {
     std::string database = std::to_string(number);
     const auto may_be_it = [&](std::string_view each) { return each.empty() || each == database; };
     if (std::ranges::any_of(selections, may_be_it) && lacks_database(session, database))
       lacking.push_back(std::move(database));
   }
+  return lacking;
+}
+
+std::vector<std::string> lacking_databases(Session& session, const ScriptText* script,
+                                           std::vector<std::string> of_call) {
+  if (script == nullptr) return {};
+  return lacking_databases(session, script->text, script->selections, std::move(of_call));
 }
 
 void Preparation::create_databases(Session& session, Pause pause, std::vector<std::string> databases) {

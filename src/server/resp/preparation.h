@@ -39,10 +39,15 @@ class Preparation {
   Result<FunctionSetPtr> found_functions_ = FunctionSetPtr();
 };
 
-// Returns the missing databases that the words of a call name after SELECT, MOVE or DB: a script may run its arguments.
+// Returns the missing databases that the words of a call name after SELECT, MOVE or DB.
 std::vector<std::string> lacking_databases_in(Session& session, Arguments call);
-// Adds the missing databases among the results of lua::find_selections().
-void add_lacking_databases(Session& session, std::span<const std::string_view> selections,
-                           std::vector<std::string>& lacking);
+// Returns the missing databases that a script may use. `selections`: lua::find_selections() of its text. `of_call`:
+// lacking_databases_in() its call. These count only if the script may run its arguments as a command.
+std::vector<std::string> lacking_databases(Session& session, std::string_view text,
+                                           std::span<const std::string_view> selections,
+                                           std::vector<std::string> of_call);
+// The same for a script that is known. If it is null, there are none.
+std::vector<std::string> lacking_databases(Session& session, const ScriptText* script,
+                                           std::vector<std::string> of_call);
 
 }  // namespace flux::server::resp

@@ -222,21 +222,20 @@ bool Preparation::must_prepare_function(Session& session, Arguments arguments) {
   const CatalogPtr catalog = catalog_of(session);
   const FunctionSetPtr leased = session.context().functions.leased(session.context().loop, catalog);
   const ScriptPtr library = leased != nullptr ? leased->library_of(arguments[1]) : nullptr;
-  std::vector<std::string> lacking = lacking_databases_in(session, arguments);
+  std::vector<std::string> of_call = lacking_databases_in(session, arguments);
   if (library == nullptr) {
     session.context().functions.read(
         session.context().loop, catalog,
-        [this, &session, pause = Pause(session, Wait::kScripts), lacking,
+        [this, &session, pause = Pause(session, Wait::kScripts), of_call,
          name = std::string(arguments[1])](const Result<FunctionCache::Copy>& copy) mutable {
           found_functions_ = copy.ok() ? Result<FunctionSetPtr>(copy->functions) : copy.status();
           const ScriptPtr found = copy.ok() ? copy->functions->library_of(name) : nullptr;
-          if (found != nullptr) add_lacking_databases(session, found->selections, lacking);
-          create_databases(session, std::move(pause), std::move(lacking));
+          create_databases(session, std::move(pause), lacking_databases(session, found.get(), std::move(of_call)));
         });
     return true;
   }
   found_functions_ = leased;
-  add_lacking_databases(session, library->selections, lacking);
+  std::vector<std::string> lacking = lacking_databases(session, library.get(), std::move(of_call));
   if (lacking.empty()) return false;
   create_databases(session, Pause(session, Wait::kDatabase), std::move(lacking));
   return true;

@@ -279,18 +279,17 @@ bool Preparation::must_prepare_script(Session& session, Arguments arguments) {
   if (session.command().script == ScriptBy::kFunction) return must_prepare_function(session, arguments);
   if (std::exchange(has_prepared_, false) || session.account() == nullptr || !session.command().takes(arguments))
     return false;
-  std::vector<std::string> lacking = lacking_databases_in(session, arguments);
+  std::vector<std::string> of_call = lacking_databases_in(session, arguments), lacking;
   if (session.command().script != ScriptBy::kDigest) {
     if (arguments[1].size() <= kScriptBytesMax)
-      add_lacking_databases(session, lua::find_selections(arguments[1]), lacking);
+      lacking = lacking_databases(session, arguments[1], lua::find_selections(arguments[1]), std::move(of_call));
   } else if (found_script_ = resolve_script(session, session.command(), arguments); found_script_ != nullptr) {
-    add_lacking_databases(session, found_script_->selections, lacking);
+    lacking = lacking_databases(session, found_script_.get(), std::move(of_call));
   } else if (scripts_of(session) != nullptr && arguments[1].size() == kShaDigits) {
     const std::string sha = lower(arguments[1]);
-    auto fetched = [this, &session, pause = Pause(session, Wait::kScripts), sha, lacking](const Status&) mutable {
+    auto fetched = [this, &session, pause = Pause(session, Wait::kScripts), sha, of_call](const Status&) mutable {
       const ScriptPtr script = session.context().scripts->find(sha);
-      if (script != nullptr) add_lacking_databases(session, script->selections, lacking);
-      create_databases(session, std::move(pause), std::move(lacking));
+      create_databases(session, std::move(pause), lacking_databases(session, script.get(), std::move(of_call)));
     };
     session.context().scripts->fetch(scripts_of(session), sha, std::move(fetched));
     return true;
