@@ -28,7 +28,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
                               indexes, replicas, console, peers, shapes, types, eviction, quotas, import, steady, nodes,
-                              etcd, headlines, cloud, container, large
+                              etcd, headlines, cloud, container, large, compact
   compare [--minutes N]       draw commands and background work, and print those that cost most beside Valkey; compare --help
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
@@ -148,6 +148,7 @@ case "$command" in
       cloud) shift; PYTHONPATH=bench exec /usr/bin/python3 -m cloud "$@" ;;
       types) shift; exec /usr/bin/python3 bench/data_types.py "$@" ;;
       large) shift; exec /usr/bin/python3 bench/large_store.py "$@" ;;
+      compact) exec /usr/bin/python3 bench/compact.py ;;
       nodes) shift; exec /usr/bin/python3 bench/many_nodes.py "$@" ;;
       etcd) shift; exec /usr/bin/python3 bench/etcd_door.py "$@" ;;
       import) shift; exec /usr/bin/python3 bench/imports.py "$@" ;;
