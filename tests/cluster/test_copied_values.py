@@ -63,7 +63,8 @@ def test_the_fields_of_a_copy_expire_on_their_own():
         run(client, [("HSET", "source", *(word for field in fields for word in (field, "v"))),
                      *(("HPEXPIREAT", "source", late + at, "FIELDS", 1, fields[at]) for at in range(200)),
                      ("COPY", "source", "copy"), ("RENAME", "copy", "renamed"),
-                     ("HPERSIST", "source", "FIELDS", 1, "f0"), ("HPEXPIRE", "renamed", 1, "FIELDS", 99, *fields[1:100])])
+                     ("HPERSIST", "source", "FIELDS", 1, "f0"),
+                     ("HPEXPIRE", "renamed", 1, "FIELDS", 99, *fields[1:100])])
         wait_for("the expiry", lambda: client.execute_command("HLEN", "renamed") == 201)
         source, renamed = run(client, [("HPEXPIRETIME", key, "FIELDS", 300, *fields) for key in ("source", "renamed")])
         assert source == [-1, *range(late + 1, late + 200), *[-1] * 100]

@@ -123,7 +123,7 @@ def test_a_long_queue_of_transactions_with_large_values_shares_its_batches():
         assert other.dbsize() == 0
         loading = node.processor_seconds()
         assert run(client, [("MOVE", key, 1) for key in range(count)]) == [1] * count
-        # If each batch fetched all that it can and committed a few requests, this would take ten times as long as the load.
+        # Batches that fetch all they can, and commit a few requests, take ten times as long as the load.
         assert node.processor_seconds() - loading < 5 * loading, loading
 
 

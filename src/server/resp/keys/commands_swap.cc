@@ -9,10 +9,12 @@
 namespace flux::server::resp {
 namespace {
 
-// The RENAME of each key to itself changes nothing, but lets a single run ask the groups for all values.
+// A key that both databases have waits under a spare name while the other one moves. That of a collection is in its
+// slot, if a hashtag can say so, because RENAME then leaves the parts where they are. Strings share one, which is
+// cheaper.
 //
-// A key that both databases have waits under a spare name while the other one moves. That name is in the slot of the
-// key, if a hashtag can say so, because RENAME then leaves the parts of a collection where they are.
+// A run fails at the first collection that its coordinator has not fetched. The RENAME of each key to itself changes
+// nothing, but lets that run ask for all of them.
 constexpr std::string_view kSwapText = R"(
 local first, second = ARGV[1], ARGV[2]
 if first == second then return redis.status_reply('OK') end
@@ -20,35 +22,44 @@ redis.call('select', second)
 local of_second = redis.call('keys', '*')
 redis.call('select', first)
 local of_first = redis.call('keys', '*')
+local is_in_first, is_in_second = {}, {}
+for _, key in ipairs(of_first) do is_in_first[key] = true end
+for _, key in ipairs(of_second) do is_in_second[key] = true end
+
+local function swap()
+  for _, key in ipairs(of_first) do
+    if is_in_second[key] then
+      local spare = 'swapdb'
+      if #key <= 1000 and redis.pcall('type', key).ok ~= 'string' then
+        spare = '{' .. (string.match(key, '^[^{]*{([^}]+)}') or key) .. '}swapdb'
+      end
+      while is_in_first[spare] or is_in_second[spare] do spare = spare .. '+' end
+      redis.call('rename', key, spare)
+      redis.call('move', spare, second)
+      redis.call('select', second)
+      redis.call('move', key, first)
+      redis.call('rename', spare, key)
+      redis.call('select', first)
+    else
+      redis.call('move', key, second)
+    end
+  end
+  redis.call('select', second)
+  for _, key in ipairs(of_second) do
+    if not is_in_first[key] then redis.call('move', key, first) end
+  end
+end
+
 local function ask_for(database, keys)
-  local set = {}
   redis.call('select', database)
-  for _, key in ipairs(keys) do
-    set[key] = true
-    redis.pcall('rename', key, key)
-  end
-  return set
+  for _, key in ipairs(keys) do redis.pcall('rename', key, key) end
 end
-local is_in_second, is_in_first = ask_for(second, of_second), ask_for(first, of_first)
-for _, key in ipairs(of_first) do
-  if is_in_second[key] then
-    local spare = #key > 1000 and 'swapdb' or '{' .. (string.match(key, '^[^{]*{([^}]+)}') or key) .. '}swapdb'
-    while is_in_first[spare] or is_in_second[spare] do spare = spare .. '+' end
-    redis.call('rename', key, spare)
-    redis.call('move', spare, second)
-    redis.call('select', second)
-    redis.call('move', key, first)
-    redis.call('rename', spare, key)
-    redis.call('select', first)
-  else
-    redis.call('move', key, second)
-  end
-end
-redis.call('select', second)
-for _, key in ipairs(of_second) do
-  if not is_in_first[key] then redis.call('move', key, first) end
-end
-return redis.status_reply('OK')
+
+local has_swapped, why = pcall(swap)
+if has_swapped then return redis.status_reply('OK') end
+ask_for(first, of_first)
+ask_for(second, of_second)
+error(why, 0)
 )";
 
 // A script that is refused halfway would keep its writes.
