@@ -59,3 +59,17 @@ def test_a_pipeline_tells_the_same_edits_as_single_commands():
             single, piped = ([(change["cause"], change.get("elements"))
                               for change in changes(cluster, "history", f"{way}:{key}")] for way in ("single", "piped"))
             assert piped == single and len(piped) >= 80, key
+
+
+def test_a_swap_lists_the_fields_of_the_large_hashes_that_it_brings():
+    fields = {f"f{number}" for number in range(600)}
+    with Cluster(1) as cluster:
+        node = cluster.nodes[0]
+        begin_feed(cluster, "default")
+        zero, one = (redis.Redis(port=node.resp, db=number) for number in (0, 1))
+        one.hset("hash", mapping=dict.fromkeys(fields, 1))
+        zero.hset("hash", "old", 0)
+        for order in (0, 1), (1, 0):
+            assert zero.swapdb(*order)
+            assert {each["name"] for each in changes(cluster, "history", "hash")[-1].get("fields", ())} == fields, order
+            assert zero.swapdb(*order)

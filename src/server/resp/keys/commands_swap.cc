@@ -9,9 +9,9 @@
 namespace flux::server::resp {
 namespace {
 
-// A key that both databases have waits under a spare name while the other one moves. That of a collection is in its
-// slot, if a hashtag can say so, because RENAME then leaves the parts where they are. Strings share one, which is
-// cheaper.
+// A key that both databases have waits under a spare name while the other one moves. If that name is in the slot of the
+// key, RENAME leaves the parts of a collection where they are. Strings gain nothing from that, and a feed would not
+// list the fields of a hash, so both share one name. So do all keys of a user who may not call TYPE.
 //
 // A run fails at the first collection that its coordinator has not fetched. The RENAME of each key to itself changes
 // nothing, but lets that run ask for all of them.
@@ -26,11 +26,14 @@ local is_in_first, is_in_second = {}, {}
 for _, key in ipairs(of_first) do is_in_first[key] = true end
 for _, key in ipairs(of_second) do is_in_second[key] = true end
 
+local stays_in_slot = {list = true, set = true, zset = true, stream = true}
+local knows_types = redis.acl_check_cmd('type', 'swapdb')
+
 local function swap()
   for _, key in ipairs(of_first) do
     if is_in_second[key] then
       local spare = 'swapdb'
-      if #key <= 1000 and redis.pcall('type', key).ok ~= 'string' then
+      if knows_types and #key <= 1000 and stays_in_slot[redis.call('type', key).ok] then
         spare = '{' .. (string.match(key, '^[^{]*{([^}]+)}') or key) .. '}swapdb'
       end
       while is_in_first[spare] or is_in_second[spare] do spare = spare .. '+' end
