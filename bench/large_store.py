@@ -145,7 +145,7 @@ def life_of(keys: int) -> dict[str, Cost]:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./x bench large", description=__doc__)
     parser.add_argument("--keys", type=above_zero(int), nargs="+", default=[5_000_000, 50_000_000], metavar="N",
-                        help="5000000 50000000; a million keys need about 0.6 GB of disk")
+                        help="default: 5000000 50000000")
     options = parser.parse_args()
     end_as_on_ctrl_c()
     lives = [life_of(keys) for keys in options.keys]

@@ -29,8 +29,8 @@ Status check_copy(api::ValueType type, const CollectionHead& head, const api::Si
                       api::name_of(type), elements_max, is_hash ? "fields" : "elements", bytes_max / 1_MiB)};
 }
 
-// Whether the copy of a hash or of a packed collection is made element by element. Cluster version 3 has done so, a
-// feed lists the elements, and only then are the sizes of names checked against a long home.
+// Whether a hash or a packed collection must be copied element by element. Cluster version 3 does that for all of them.
+// A feed needs the elements, and in a range keyspace each name must be checked against the length of the new key.
 bool must_rebuild(const GroupState& state, api::ValueType type, std::string_view destination_key) {
   const std::optional<api::KeyspaceRef> keyspace = api::keyspace_at(destination_key);
   return state.rules() < kVersion4 || type == api::ValueType::kEtcd || !keyspace ||
