@@ -2,6 +2,8 @@
 the right answers."""
 import random
 
+import redis
+
 from cluster import Cluster, wait_for
 from test_programs import RedisServer
 from test_transaction_cost import connect, run
@@ -69,3 +71,23 @@ def test_the_fields_of_a_copy_expire_on_their_own():
         source, renamed = run(client, [("HPEXPIRETIME", key, "FIELDS", 300, *fields) for key in ("source", "renamed")])
         assert source == [-1, *range(late + 1, late + 200), *[-1] * 100]
         assert renamed == [late, *[-2] * 99, *range(late + 100, late + 200), *[-1] * 100]
+
+
+def test_a_copy_is_refused_before_the_keys_of_its_parts_get_too_long():
+    """In a range keyspace, a zero of a key takes two bytes in the keys of its parts."""
+    items = [b"%0100d" % number for number in range(400)]
+    with Cluster(1, flags=["--groups", "2"]) as cluster:
+        cluster.ctl("keyspace", "create", "sorted", "--kind", "range", "--split-at", "m")
+        client = connect(cluster.nodes[0].resp, db="sorted")
+        client.rpush("a", *items)
+        refused = 0
+        # The copy goes to another group, which takes no part with too long a key.
+        for key in (b"z" + bytes(zeros) for zeros in range(32_765, 32_785)):
+            try:
+                client.copy("a", key)
+            except redis.ResponseError as error:
+                assert "the key is too long for a collection" in str(error), (len(key), error)
+                refused += 1
+            else:
+                assert client.lrange(key, 0, -1) == items, len(key)
+        assert 0 < refused < 20

@@ -2,6 +2,9 @@
 #include "engine/rocksdb/disk_waits.h"
 
 #include <gtest/gtest.h>
+#include <rocksdb/perf_context.h>
+
+#include <thread>
 
 namespace flux::engine {
 namespace {
@@ -53,6 +56,19 @@ TEST_F(Waits, a_store_recovers_by_fast_lookups_or_by_none) {
 TEST_F(Waits, the_many_lookups_of_one_command_do_not_hide_its_waits) {
   look_up(3, 1, microseconds(1'000));
   look_up(4'000, 0, microseconds(2));
+  EXPECT_TRUE(is_slow());
+}
+
+TEST_F(Waits, lookups_that_are_watched_together_share_their_time) {
+  const auto look_up_together = [&](size_t lookups) {
+    now = DiskWaits::Clock::now();
+    const DiskWaits::Watch watch(waits, Family::kParts, lookups);
+    rocksdb::get_perf_context()->block_read_count += lookups;
+    std::this_thread::sleep_for(std::chrono::milliseconds(4));
+  };
+  look_up_together(200'000);  // so many that no pause of the test makes them slow
+  EXPECT_FALSE(is_slow());
+  look_up_together(4);
   EXPECT_TRUE(is_slow());
 }
 
