@@ -116,7 +116,9 @@ std::optional<api::Load::Outcome> Executor::obstacle_to(const api::Load& command
 Status Executor::load_piece(const api::Load& command, Version version, api::CommandResult& result) {
   using enum api::Load::Outcome;
   const std::string place = staged_key(keyspace_, key_);
-  if (place.size() > types::kHomeAndNameBytesMax) return {ErrorCode::kTooLarge, "the key is too long for a collection"};
+  // Version 3 counts the mark in it, too, and so refuses the longest key that a client can write.
+  if (place.size() > types::kHomeAndNameBytesMax + (state_.rules() < kVersion4 ? 0 : 1))
+    return {ErrorCode::kTooLarge, "the key is too long for a collection"};
   std::optional<Staged> staged;
   FLUX_TRY(const std::optional<std::string> bytes, state_.draft.get_raw(engine::Family::kParts, place));
   if (bytes) {

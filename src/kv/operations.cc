@@ -115,6 +115,8 @@ Status Executor::copy_collection(std::string_view source_key, const Record& sour
   record.version = version;
   std::string value;
   if (source.is_spread) {
+    if (state_.rules() >= kVersion4 && home_of(destination_key).size() > types::kHomeAndNameBytesMax)
+      return {ErrorCode::kTooLarge, "the key is too long for a collection"};
     FLUX_TRY(const std::string generation, copy_parts(state_.draft, parts_prefix(source_key, source), destination_key));
     head.body = generation;
     types::append_head(value, head);

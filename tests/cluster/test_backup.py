@@ -361,3 +361,26 @@ def test_the_sparse_bitmaps_of_a_restore_share_their_commits():
         assert target.nodes[0].group()["last_index"] < 100
         restored = client_of(target)
         assert all(restored.get(number) == client.get(number) for number in range(300))
+
+
+def test_the_longest_keys_that_clients_can_write_are_restored():
+    """In a range keyspace, a zero of a key takes two bytes in the keys of its parts."""
+    items = [b"%0100d" % number for number in range(2_000)]
+    keys = {"default": [b"k" * size for size in range(65_533, 65_538)],
+            "sorted": [first + bytes(zeros) for first in (b"b", b"cc") for zeros in range(32_765, 32_777)]}
+    with Cluster(1) as source, Cluster(1) as target, Repository() as repository:
+        source.ctl("keyspace", "create", "sorted", "--kind", "range")
+        written = {}
+        for keyspace, names in keys.items():
+            client = client_of(source, db=keyspace)
+            client.rpush("a", *items)
+            for key in names:
+                with contextlib.suppress(redis.ResponseError):
+                    client.copy("a", key) if key.startswith(b"c") else client.rpush(key, *items)
+                    written.setdefault(keyspace, []).append(key)
+            assert 0 < len(written[keyspace]) < len(names)
+        repository.create(source)
+        repository.restore(target, "--yes")
+        for keyspace, names in written.items():
+            client = client_of(target, db=keyspace)
+            assert all((client.lpop(key), client.llen(key)) == (items[0], len(items) - 1) for key in names)
