@@ -101,13 +101,14 @@ Status Executor::apply_combine_bits(const api::CombineBits& command, Version ver
   types::Context context = new_context();
   std::string sum;
   const size_t bytes_max = state_.rules() < kVersion2 ? api::kCombinedBytesMax : api::kCombinedSourcesBytesMax;
-  size_t bytes = 0;
+  size_t bytes = 0, longest = 0;
   for (size_t i = 0; i < sources.size(); ++i) {
     const std::string key = api::encoded_key(keyspace_, sources[i]);
     FLUX_TRY(const Current source, current(key));
     FLUX_RETURN_IF_ERROR(source.check_string());
     const String string(context, key, source.get());
-    bytes += std::max<size_t>(sum.size(), string.size());
+    longest = std::max<size_t>(longest, string.size());
+    bytes += state_.rules() < kVersion4 ? longest : string.size();
     if (string.size() > api::kCombinedBytesMax) {
       return {ErrorCode::kTooLarge,
               fmt::format("BITOP takes strings of at most {} MiB", api::kCombinedBytesMax / 1_MiB)};
@@ -116,9 +117,12 @@ Status Executor::apply_combine_bits(const api::CombineBits& command, Version ver
       return {ErrorCode::kTooLarge, fmt::format("BITOP combines at most {} MiB; name fewer keys", bytes_max / 1_MiB)};
     const bool is_packed = source.live && !source.stored->is_spread;
     const std::string joined = is_packed ? std::string() : string.read(0, string.size());
-    combine_bits(context, i > 0 || negates ? command.operation : Operation::kOr, sum,
-                 is_packed ? source.stored->value : joined);
+    std::string_view value = is_packed ? source.stored->value : joined;
+    // Beyond its shortest source an AND has only zeros, which are added once.
+    if (i > 0 && command.operation == Operation::kAnd) value = value.substr(0, sum.size()), sum.resize(value.size());
+    combine_bits(context, i > 0 || negates ? command.operation : Operation::kOr, sum, value);
   }
+  types::grow_with_zeros(context, sum, longest);
   FLUX_RETURN_IF_ERROR(context.failure);
   encode_key(command.destination);
   FLUX_TRY(const Current now, current(key_));

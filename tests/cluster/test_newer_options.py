@@ -213,3 +213,14 @@ def test_newer_options_wait_for_the_end_of_an_upgrade_and_old_calls_do_not():
         for line in NEWER_CALLS:
             wait_for(line, lambda: call.error(line).startswith("no error"))
         assert call("ZSCORE z m") == b"0.1"
+
+
+def test_bitop_counts_short_sources_as_short():
+    with Cluster(1) as cluster:
+        call, last = Client(cluster.nodes[0]), 100_000_000
+        call(f"SETBIT long {last} 1"), call("SETBIT long 3 1")
+        for number in range(99):
+            call(f"SETBIT s{number} {number} 1"), call(f"SETBIT s{number} 3 1")
+        short = " ".join(f"s{number}" for number in range(99))
+        for operation, bits in (("OR", 100), ("XOR", 99), ("AND", 1)):
+            assert (call(f"BITOP {operation} d long {short}"), call("BITCOUNT d")) == (last // 8 + 1, bits), operation
