@@ -131,6 +131,19 @@ enum class Combination : uint8_t { kUnion, kIntersection, kDifference };
 
 using Take = absl::FunctionRef<bool(std::string_view member)>;
 
+// Returns the members that none of the sets has. A walk of a small set costs less than a question for each member.
+Names without_members_of(Keys& keys, const Names& members, std::span<const Set* const> sets) {
+  absl::flat_hash_set<std::string_view> kept(members.size());
+  for (size_t i = 0; i < members.size(); ++i) keys.count(), kept.insert(members[i]);
+  for (const Set* const set : sets) set->visit_all([&](std::string_view member) { kept.erase(member); });
+  Names left;
+  for (size_t i = 0; i < members.size(); ++i) {
+    keys.count();
+    if (kept.contains(members[i])) left.add(members[i]);
+  }
+  return left;
+}
+
 // Visits the members of `set` that all `others` have, or that none has. It asks for ever more of them at once.
 void filter_set(Keys& keys, const Set& set, std::span<const Set* const> others, bool is_in_others, Take take) {
   uint32_t place = 0;
@@ -138,7 +151,12 @@ void filter_set(Keys& keys, const Set& set, std::span<const Set* const> others, 
     Names members;
     do place = set.visit_from(place, [&](std::string_view member) { members.add(member); });
     while (place != 0 && members.size() < wanted && !members.is_full());
-    for (const Set* const other : others) {
+    std::vector<const Set*> walked, asked;
+    for (const Set* const other : others)
+      (!is_in_others && other->size() < members.size() ? walked : asked).push_back(other);
+    if (walked.size() == 1) asked.push_back(walked.front());
+    if (walked.size() > 1) members = without_members_of(keys, members, walked);
+    for (const Set* const other : asked) {
       if (members.size() == 0) break;
       const std::vector<bool> found = other->contains_each(members);
       Names left;

@@ -47,6 +47,24 @@ struct Source {
   bool is_same_as(const Source& other) const { return plain == other.plain && sorted == other.sorted; }
 };
 
+void drop_members_of(Keys& keys, std::span<const Source> sources,
+                     std::vector<std::pair<double, std::string>>& members) {
+  absl::flat_hash_map<std::string_view, size_t> places(members.size());
+  for (size_t i = 0; i < members.size(); ++i) keys.count(), places.emplace(members[i].second, i);
+  std::vector<bool> is_dropped(members.size());
+  for (const Source& source : sources) {
+    source.visit([&](Scored each) {
+      if (const auto place = places.find(each.member); place != places.end()) is_dropped[place->second] = true;
+    });
+  }
+  size_t kept = 0;
+  for (size_t i = 0; i < members.size(); ++i) {
+    keys.count();
+    if (!is_dropped[i]) members[kept++].swap(members[i]);
+  }
+  members.resize(kept);
+}
+
 struct Combining {
   Several<double> weights;
   Aggregate how = Aggregate::kSum;
@@ -142,16 +160,24 @@ struct Combining {
         });
       }
     } else {
+      // In a difference, a walk of the small sources costs less than a question to each of them for each member.
+      std::vector<Source> asked(sources.begin() + 1, sources.end()), walked;
+      const auto is_small = [&](const Source& each) { return each.size() < sources.front().size(); };
+      if (algebra == Algebra::kDifference && std::ranges::count_if(asked, is_small) > 1) {
+        std::ranges::copy_if(asked, std::back_inserter(walked), is_small);
+        std::erase_if(asked, is_small);
+      }
       result.reserve(sources.front().size());
       sources.front().visit([&](Scored each) {
         double total = or_zero(weighted(each.score, sources.front()));
-        for (const Source& other : std::span(sources).subspan(1)) {
+        for (const Source& other : asked) {
           const std::optional<double> score = other.score_of(each.member);
           if (score.has_value() == (algebra == Algebra::kDifference)) return;
           if (score) total = aggregate(how, total, weighted(*score, other));
         }
         result.emplace_back(total, each.member);
       });
+      if (!walked.empty()) drop_members_of(keys, walked, result);
     }
     keys.sort(result);
     return result;
