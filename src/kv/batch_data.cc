@@ -12,10 +12,11 @@ namespace {
 
 constexpr uint64_t kFirstBytesAhead = 8_KiB;
 constexpr uint64_t kBytesAheadFactor = 4;
-// A huge collection is read in small pieces, unless it has misses in so many rounds that a command is walking it.
-constexpr uint64_t kHugeBytes = 32_MiB;
-constexpr uint64_t kBytesAheadOfHugeMax = 128_KiB;
-constexpr uint32_t kRoundsOfHugeMax = 12;
+// A collection is read in small pieces, until its rounds have cost about as much as all of it would, or are so many
+// that a command is walking it.
+constexpr uint64_t kBytesAheadMax = 128_KiB;
+constexpr uint64_t kBytesLikeRound = 128_KiB;
+constexpr uint32_t kRoundsOfPiecesMax = 12;
 constexpr size_t kRepeatedMissesMin = 1'024;
 
 // Comparing numbers is much faster than comparing keys, whose first bytes mostly differ: they have the slot.
@@ -222,13 +223,11 @@ Misses BatchData::take_misses() {
       for (auto each = first; each != end; ++each) each->wanted.bytes_max /= static_cast<uint64_t>(end - first);
       collection.is_wanted_whole = collection.bytes <= collection.bytes_ahead;
       const bool fits = bytes_ + collection.bytes <= api::kFetchedBytesMax;
-      if (collection.bytes <= kHugeBytes) {
-        collection.bytes_ahead = std::min(collection.bytes_ahead * kBytesAheadFactor, kHugeBytes);
-      } else if (collection.is_wanted_whole || (++collection.rounds >= kRoundsOfHugeMax && fits)) {
-        collection.bytes_ahead = collection.bytes;
-      } else {
-        collection.bytes_ahead = std::min(collection.bytes_ahead * kBytesAheadFactor, kBytesAheadOfHugeMax);
-      }
+      const uint32_t rounds = ++collection.rounds;
+      const bool pays = rounds > 1 && (rounds >= kRoundsOfPiecesMax || rounds * kBytesLikeRound >= collection.bytes);
+      collection.bytes_ahead = collection.is_wanted_whole || (pays && fits)
+                                   ? collection.bytes
+                                   : std::min(collection.bytes_ahead * kBytesAheadFactor, kBytesAheadMax);
     }
     first = end;
   }
