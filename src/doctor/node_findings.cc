@@ -173,15 +173,17 @@ void find_crossing_prefixes(const Facts& facts, Findings& findings) {
   std::vector<std::string> quoted;
   for (const auto& [count, prefix] : busiest_first) quoted.push_back(fmt::format("'{}'", prefix));
   const auto& [requests, busiest] = *busiest_first.begin();
+  const std::string name = busiest.substr(0, busiest.size() - 1);
+  const std::string tagged = name.ends_with('*') ? name.substr(0, name.size() - 1) + "{*}" : "{" + name + "}";
   findings.push_back(
       {.kind = "crossing_prefix",
        .severity = Severity::kNotice,
        .title = fmt::format("Requests for the keys that begin with {} keep crossing groups", listed(quoted)),
        .cause = fmt::format("About {} requests for '{}' have locked keys in several groups in the last two minutes, "
                             "which takes several times as long as a request in one group. If one group can bear these "
-                            "keys, give them a hashtag in the application, as in '{{{}}}{}'. That changes their names, "
+                            "keys, give them a hashtag in the application, as in '{}{}'. That changes their names, "
                             "so let a queue run empty first.",
-                            requests, busiest, busiest.substr(0, busiest.size() - 1), busiest.back()),
+                            requests, busiest, tagged, busiest.back()),
        .command = "fluxctl txn list"});
 }
 

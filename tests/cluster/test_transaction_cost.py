@@ -6,7 +6,7 @@ import threading
 
 import redis
 
-from cluster import PATIENCE, Cluster, http
+from cluster import PATIENCE, Cluster, http, wait_for
 from test_programs import RedisServer
 
 SPREAD = ["--groups", "3"]
@@ -167,3 +167,44 @@ def test_the_doctor_names_a_prefix_that_keeps_crossing_groups_and_its_remedy_wor
         admin = connect(cluster.nodes[0].resp)
         admin.execute_command("ACL", "SETUSER", "monitor", "on", ">secret", "+info")
         assert not crossing_findings(cluster.nodes[0], {"Authorization": "Basic bW9uaXRvcjpzZWNyZXQ="})
+
+
+def test_the_doctor_names_only_prefixes_that_have_all_keys_of_their_requests():
+    script = "redis.call('incr', KEYS[1]) return redis.call('incr', 'total' .. ARGV[1])"
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = connect(cluster.nodes[0].resp)
+        run(client, [("EVAL", script, 1, f"visitor:{n}", n % 9) for n in range(3_000)])
+        run(client, [("COPY", f"user:{n}:profile", f"user:{n}:log") for n in range(4_000)])
+        (finding,) = wait_for("a finding", lambda: crossing_findings(cluster.nodes[0]))
+        assert "visitor" not in finding["title"] and "'user:{*}:'" in finding["cause"], finding
+
+
+def test_a_small_change_of_a_large_sorted_set_over_groups_does_not_fetch_it():
+    chance, members = random.Random(3), [b"player:%029d" % n for n in range(150_000)]
+    with Cluster(1, flags=SPREAD) as cluster:
+        node, client = cluster.nodes[0], connect(cluster.nodes[0].resp)
+        for first in range(0, len(members), 5_000):
+            client.zadd("board", {member: chance.randrange(10**7) for member in members[first:first + 5_000]})
+        loading = node.processor_seconds()
+        for member in chance.sample(members, 100):
+            run(client, [*(("INCR", key) for key in KEYS), ("ZADD", "board", chance.randrange(10**7), member)], True)
+        assert client.zcard("board") == len(members)
+        # With the whole set for each request, they take four times as long as the load.
+        assert node.processor_seconds() - loading < loading, loading
+
+
+def test_a_difference_with_many_small_sets_walks_them():
+    chance = random.Random(4)
+    names = [f"small{n}" for n in range(1_000)]
+    with Cluster(1) as cluster, RedisServer() as peer:
+        node, ours, theirs = cluster.nodes[0], connect(cluster.nodes[0].resp), connect(peer.port)
+        fills = [("SADD", "all", *range(first, first + 5_000)) for first in range(0, 60_000, 5_000)]
+        fills += [("SADD", name, *chance.sample(range(70_000), chance.choice((1, 3, 40)))) for name in names]
+        fills += [("SADD", "larger", *range(50_000, 120_000))]
+        assert run(ours, fills) == run(theirs, fills)
+        loading = node.processor_seconds()
+        differences = [("SDIFFSTORE", "d", "all", *names, "larger"), ("SORT", "d"),
+                       ("ZDIFFSTORE", "z", 1_002, "all", "larger", *names), ("ZRANGE", "z", 0, -1)]
+        assert run(ours, differences) == run(theirs, differences)
+        # A question to each set for each member takes twenty times as long as the load.
+        assert node.processor_seconds() - loading < 5 * loading, loading

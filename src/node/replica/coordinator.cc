@@ -435,6 +435,13 @@ void Coordinator::on_run(TxnBatch& batch, TxnRun ran) {
 
 void Coordinator::decide(TxnBatch& batch, TxnRun ran) {
   keep_first(batch, ran.answers.size());
+  if (batch.groups().size() > 1 && !ran.answers.empty()) {  // one request is the sample for all
+    const size_t sample = batch.id().number % ran.answers.size();
+    const size_t begin = sample == 0 ? 0 : ran.answers[sample - 1].effects_end;
+    crossing_.note(batch.jobs[sample].program->request,
+                   std::span(ran.effects).first(ran.answers[sample].effects_end).subspan(begin), batch.placement(),
+                   batch.jobs.size(), host_.loop().now());
+  }
   const bool has_prepare = replica_.state_machine().cluster_version() >= kVersion3;
   batch.divide_effects(ran, has_prepare ? host_.replica_options().prepare_bytes : 0);
   batch.phase = Phase::kPreparing;
@@ -502,10 +509,6 @@ std::optional<size_t> Coordinator::decided_bytes(const kv::BatchId& id) const {
 
 std::vector<Coordinator::Decided> Coordinator::take_decided(const kv::BatchId& id) {
   TxnBatch& batch = *find(id.number);
-  if (batch.groups().size() > 1) {  // one request is the sample for all
-    const TxnJob& sample = batch.jobs[id.number % batch.jobs.size()];
-    crossing_.note(sample.program->request, batch.placement(), batch.jobs.size(), host_.loop().now());
-  }
   std::vector<Decided> decided;
   for (size_t i = 0; i < batch.jobs.size(); ++i) {
     batch.jobs[i].waiter.request_apart = batch.jobs[i].program->asked;
