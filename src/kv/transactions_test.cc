@@ -428,8 +428,8 @@ TEST(BatchData, misses_what_it_has_not_fetched_and_nothing_else) {
   EXPECT_EQ(misses.spans[1].wanted.range.start, prefix + "d");
 }
 
-TEST(BatchData, reads_further_ahead_with_each_miss_but_little_in_a_huge_collection) {
-  const auto last_wish = [](uint64_t collection_bytes) {
+TEST(BatchData, reads_a_collection_in_pieces_until_a_command_walks_it) {
+  const auto last_wish = [](uint64_t collection_bytes, int rounds) {
     BatchData data;
     std::string head, record, value;
     types::append_head(head, {.count = 3, .bytes = collection_bytes, .body = "g"});
@@ -438,14 +438,16 @@ TEST(BatchData, reads_further_ahead_with_each_miss_but_little_in_a_huge_collecti
     const std::string key = api::encoded_key({}, "k"), prefix = types::parts_prefix(key, spread);
     EXPECT_TRUE(data.add({.keys = {{key, record}}}).ok());
     uint64_t bytes = 0;
-    for (int round = 0; round < 12; ++round) {
+    for (int round = 0; round < rounds; ++round) {
       EXPECT_FALSE(data.iterate(engine::Family::kParts, prefix + "a", prefix + "z")->valid());
       bytes = data.take_misses().spans.at(0).wanted.bytes_max;
     }
     return bytes;
   };
-  EXPECT_GE(last_wish(16_MiB), 16_MiB);
-  EXPECT_LE(last_wish(1_GiB), 1_MiB);
+  EXPECT_GE(last_wish(512_KiB, 5), 512_KiB);
+  EXPECT_LE(last_wish(16_MiB, 12), 128_KiB);
+  EXPECT_GE(last_wish(16_MiB, 13), 16_MiB);
+  EXPECT_LE(last_wish(1_GiB, 13), 128_KiB);
 }
 
 }  // namespace
