@@ -191,6 +191,10 @@ class AdminService {
   virtual void call(Tool, std::string /*request*/, CallDone done) {
     done(Status(ErrorCode::kUnsupported, "ask a node"));
   }
+  // As change_cluster(). kUnsupported unless the service is a node's.
+  virtual void change_member(MemberChange, ClusterReplyDone done) {
+    done({.status = Status(ErrorCode::kUnsupported, "ask a node")});
+  }
 };
 
 }  // namespace flux::api

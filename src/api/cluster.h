@@ -63,6 +63,11 @@ struct NodeRecord {
   }
 };
 
+// A member that a client of etcd has added has no name until it starts. No node can be started with the one that it has
+// meanwhile.
+inline std::string unstarted_name(std::string_view peer_address) { return "unstarted=" + std::string(peer_address); }
+inline bool is_unstarted(std::string_view name) { return name.starts_with("unstarted="); }
+
 // The limits of a keyspace (docs/design/0040-quotas.md). 0: none.
 struct KeyspaceQuota {
   uint64_t bytes = 0;
@@ -367,6 +372,18 @@ struct ClusterChange {
   // The configuration on which the operator based this request. The request is refused if there is a newer one. 0: any.
   ConfigNum expected;
   bool is_preview = false;  // nothing changes, and the reply tells whether the controller would refuse
+};
+
+// The changes that only clients of etcd request. They need cluster version 4.
+struct MemberChange {
+  enum class Kind : uint8_t {
+    kPromote,  // a node gets a vote, and the keyspaces that all voters have get one more copy
+    kRemove,   // a node is drained and removed, also if keyspaces then have fewer copies
+    kLead,     // the node should lead the group from now on
+  };
+  Kind kind = Kind::kPromote;
+  NodeId node;
+  GroupId group = {};
 };
 
 struct ClusterReply {

@@ -103,6 +103,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kOperation, 42, 44, kVersion4},          // link of a chain, fragment of a load, load after zeros
     {Numbering::kControllerCommand, 55, 55, kVersion4},  // recover behind groups
     {Numbering::kTxnEffect, 8, 10, kVersion4},           // patches
+    {Numbering::kControllerCommand, 56, 59, kVersion4},  // start, promote and remove a member, choose a leader
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

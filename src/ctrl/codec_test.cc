@@ -94,6 +94,10 @@ std::vector<Command> one_of_each() {
       {.body = SetQuota{{.keyspace = "k", .bytes = 9, .rate = 0}}},
       {.body = api::SettingChange{NodeId(2), "move-rate", "1MiB"}},
       {.body = RecoverBehindGroups{{}, {{GroupId(1), ConfigNum(9)}}}},
+      {.body = StartMember{NodeId(4), "n4"}},
+      {.body = PromoteMember{NodeId(4)}},
+      {.body = RemoveMember{NodeId(4)}},
+      {.body = ChooseLeader{GroupId(1), NodeId(4)}},
   };
 }
 
@@ -154,6 +158,10 @@ TEST(Codec, golden_commands) {
       "010035016b0109000100",
       "01003602096d6f76652d726174650104314d6942",
       "01003700000000000000000100000000000000010109",
+      "01003804026e34",
+      "01003904",
+      "01003a04",
+      "01003b0104",
   };
   const std::vector<Command> commands = one_of_each();
   ASSERT_EQ(commands.size(), std::variant_size_v<CommandBody>);

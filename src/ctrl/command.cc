@@ -77,7 +77,11 @@ std::string_view name_of(const Command& command) {
                                                                   "undrain_node",
                                                                   "set_quota",
                                                                   "change_setting",
-                                                                  "recover_behind_groups"});
+                                                                  "recover_behind_groups",
+                                                                  "start_member",
+                                                                  "promote_member",
+                                                                  "remove_member",
+                                                                  "choose_leader"});
   static_assert(kNames.size() == std::variant_size_v<CommandBody>);
   return kNames.at(command.body.index());
 }

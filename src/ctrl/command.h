@@ -428,6 +428,33 @@ struct RecoverBehindGroups {
   static void fields(auto& self, auto& io) { io(self.recover, self.applied); }
 };
 
+// Gives a node that was added without a name (api::unstarted_name) the one under which it has started. A voter then
+// gets its copies, as with PromoteMember.
+struct StartMember {
+  NodeId node;
+  std::string name;
+  static void fields(auto& self, auto& io) { io(self.node, self.name); }
+};
+
+// Makes a reader or a standby a voter. Stores of etcd, and the keyspaces that all other voters have, get one more copy.
+struct PromoteMember {
+  NodeId node;
+  static void fields(auto& self, auto& io) { io(self.node); }
+};
+
+// Takes the replicas of a node away, and then removes it. Keyspaces get fewer copies if too few voters remain.
+struct RemoveMember {
+  NodeId node;
+  static void fields(auto& self, auto& io) { io(self.node); }
+};
+
+// Sets the node that should lead a group.
+struct ChooseLeader {
+  GroupId group;
+  NodeId node;
+  static void fields(auto& self, auto& io) { io(self.group, self.node); }
+};
+
 // The order is the format: append new commands at the end, never remove one.
 using CommandBody =
     std::variant<Join, Leave, Move, Split, Merge, CreateKeyspace, DropKeyspace, AddNode, DrainNode, RemoveNode,
@@ -436,7 +463,8 @@ using CommandBody =
                  RenewNode, BeginTimeline, ReportBackup, ForgetBackups, NoteRestore, EndRestore, Recover, SetScrub,
                  RequestScrub, ReportScrub, TrustReplica, ReportRepair, AddNodeAs, SetRole, AnnounceSite, SetMode,
                  SetStandbyCopies, PreferLeaders, Promote, CreateIndex, DropIndex, ConfirmIndex, SetEviction,
-                 NoteImport, EndImport, UndrainNode, SetQuota, api::SettingChange, RecoverBehindGroups>;
+                 NoteImport, EndImport, UndrainNode, SetQuota, api::SettingChange, RecoverBehindGroups, StartMember,
+                 PromoteMember, RemoveMember, ChooseLeader>;
 
 struct Command {
   // The configuration that the sender has looked at: the command is refused if there is a newer one. 0: any.

@@ -190,5 +190,9 @@ Status on(Transition& transition, const SetMode& command);
 Status on(Transition& transition, const SetStandbyCopies& command);
 Status on(Transition& transition, const PreferLeaders& command);
 Status on(Transition& transition, const Promote& command);
+Status on(Transition& transition, const StartMember& command);
+Status on(Transition& transition, const PromoteMember& command);
+Status on(Transition& transition, const RemoveMember& command);
+Status on(Transition& transition, const ChooseLeader& command);
 
 }  // namespace flux::ctrl

@@ -261,6 +261,13 @@ class LoopAdminService final : public api::AdminService {
     });
   }
 
+  void change_member(api::MemberChange change, api::ClusterReplyDone done) override {
+    on_control_loop([this, command = to_command(change), done = std::move(done)]() mutable {
+      submit(command, parts_.workers.owner(kControlGroup).loop().now() + shared_.options.request_timeout.get() / 2,
+             std::move(done));
+    });
+  }
+
   void replication_status(api::ReplicationDone done) override {
     on_control_loop([this, done = std::move(done)]() mutable {
       parts_.upkeep.replication->status([this, done = std::move(done)](Result<api::ReplicationStatus> status) mutable {

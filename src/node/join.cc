@@ -107,6 +107,8 @@ class Joining final : public env::StreamHandler, public std::enable_shared_from_
       ticket.nodes.push_back(
           {.id = record.id, .name = record.name, .address = std::string(record.address(api::protocol::kPeer))});
     }
+    // A node that was removed a moment ago may still be known by this name.
+    if (Status unused = check_is_unused(ticket, name_); addition_ && !unused.ok()) return retry(std::move(unused));
     finish(std::move(ticket));
   }
 

@@ -16,6 +16,7 @@
 #include "api/users.h"
 #include "base/memory_room.h"
 #include "node/options.h"
+#include "node/peer_traffic.h"
 #include "node/storage/identity.h"
 #include "node/storage/persister.h"
 #include "wal/wal.h"
@@ -29,6 +30,7 @@ struct NodeStats {
   bool log_full = false;
   uint64_t memory_used_bytes = 0;
   api::WaitUsages<uint64_t> waits = {};  // the longest one of each request
+  PeerTraffic::Totals peers = {};
 };
 
 class Node {

@@ -331,7 +331,8 @@ NodeStats NodeImpl::stats() const {
           .sync = persister_->stats(),
           .log_full = admission_->is_disk_short(),
           .memory_used_bytes = admission_->memory_used(),
-          .waits = admission_->waits().totals()};
+          .waits = admission_->waits().totals(),
+          .peers = registry_.traffic().totals()};
 }
 
 void NodeImpl::save_from(size_t worker, size_t home, api::AdminDone done) {

@@ -50,6 +50,7 @@ void NodeRegistry::erase(NodeId node) {
   const std::lock_guard lock(mutex_);
   left_.erase(node);
   removed_.insert(node);
+  traffic_.forget(node);
   faults_.erase(node);
   if (records_.erase(node) != 0) ++generation_;
 }
@@ -102,6 +103,7 @@ std::vector<NodeId> NodeRegistry::concerned(size_t all_max) const {
 bool NodeRegistry::set_fault(NodeId node, Fault fault, const std::string& why) {
   constexpr size_t kReasonsMax = 16;
   const std::lock_guard lock(mutex_);
+  if (!removed_.contains(node)) traffic_.add(node, {.failures = 1});
   Faults& faults = faults_[node];
   faults.newest = fault;
   faults.why = why;

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "api/admin_service.h"
+#include "node/peer_traffic.h"
 
 namespace flux::node {
 
@@ -56,6 +57,8 @@ class NodeRegistry {
   // Why a node refuses this one, or this one rejects it. Empty if neither does.
   std::string refusal_of(NodeId node) const;
 
+  PeerTraffic& traffic() const { return traffic_; }
+
  private:
   struct Faults {
     Fault newest;
@@ -71,6 +74,7 @@ class NodeRegistry {
   std::map<NodeId, Faults> faults_;  // guarded by mutex_
   std::multiset<NodeId> partners_;   // guarded by mutex_
   uint64_t generation_ = 1;          // guarded by mutex_
+  mutable PeerTraffic traffic_;
 };
 
 }  // namespace flux::node

@@ -222,9 +222,13 @@ void PeerLinks::refresh() {
   const uint64_t generation = registry_.generation();
   if (std::exchange(registry_generation_, generation) != generation || has_ended_some) follow_registry();
   for (auto& [peer, links] : links_) {
+    PeerTraffic::Sent sent{.round_trip = links.messages.link ? links.messages.link->round_trip() : Micros(0)};
     for (Link* each : links.all()) {
       if (each->opening_since && loop_.now() - *each->opening_since > kOpeningMax) end_opening(peer, *each);
+      const uint64_t total = each->link != nullptr ? each->link->total_bytes() : 0;
+      sent.bytes += total - std::min(total, std::exchange(each->counted_bytes, total));
     }
+    if (sent.bytes > 0) registry_.traffic().add(peer, sent);
   }
   if (!is_mesh_) close_unused();
 }

@@ -74,6 +74,7 @@ class PeerLinks {
     std::optional<MonoTime> opening_since;  // set during the first attempt of a link that opens on demand
     std::vector<Early> early;
     size_t early_bytes = 0;
+    uint64_t counted_bytes = 0;              // of its output, in the registry's traffic
     std::unique_ptr<UnsentShare> published;  // null until the link has carried a published message
   };
   struct Links {

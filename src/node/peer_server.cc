@@ -159,6 +159,7 @@ Status PeerServer::on_peer_message(const Connection& connection, const net::Fram
   }
   // The connection may be older than the fence.
   if (from != kNobody) FLUX_RETURN_IF_ERROR(shared_.known_peers.check_fence(connection->peer()));
+  shared_.registry.traffic().add_received(message.body.size());
   switch (type) {
     case PeerMessage::kRaft:
       return on_raft(connection, message.body);
@@ -527,7 +528,7 @@ Status PeerServer::on_enroll(const Connection& connection, const net::FrameMessa
   }
   const Answer answer(connection, message.request_id);
   workers_.on_owner(kControlGroup, connection->loop(), [this, call, from = connection->address(), answer] {
-    const Result<ctrl::Command> add = to_command({.request = call.node, .expected = {}}, *controller_.cluster_state());
+    const Result<ctrl::Command> add = command_to_enroll(call.node, *controller_.cluster_state());
     if (!add.ok()) return answer.status(add.status());
     controller_.submit_and_see(*add, [&world = shared_.world, call, from, answer](const ctrl::Outcome& outcome) {
       if (world.on_enrolled) world.on_enrolled(call.node, from, outcome.status);

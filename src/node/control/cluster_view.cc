@@ -233,6 +233,26 @@ Result<ctrl::Command> to_command(const api::ClusterChange& change, const Cluster
   return ctrl::Command{.expected = change.expected, .body = std::move(body).value()};
 }
 
+ctrl::Command to_command(const api::MemberChange& change) {
+  switch (change.kind) {
+    case api::MemberChange::Kind::kPromote:
+      return {.expected = {}, .body = ctrl::PromoteMember{change.node}};
+    case api::MemberChange::Kind::kRemove:
+      return {.expected = {}, .body = ctrl::RemoveMember{change.node}};
+    case api::MemberChange::Kind::kLead:
+      break;
+  }
+  return {.expected = {}, .body = ctrl::ChooseLeader{change.group, change.node}};
+}
+
+Result<ctrl::Command> command_to_enroll(const api::AddNode& node, const ClusterState& cluster_state) {
+  for (const auto& [id, added] : cluster_state.config->nodes) {
+    if (added.state != ctrl::NodeState::kRemoved && added.record.name == api::unstarted_name(node.peer_address))
+      return ctrl::Command{.expected = {}, .body = ctrl::StartMember{id, node.name}};
+  }
+  return to_command({.request = node, .expected = {}}, cluster_state);
+}
+
 api::ClusterReply to_reply(ctrl::Outcome outcome) {
   return {.status = std::move(outcome.status),
           .config = outcome.config,
