@@ -5,6 +5,7 @@
 #include "kv/txn_step.h"
 #include "node/storage/identity.h"
 #include "samples.h"
+#include "types/etcd/requests.h"
 #include "types/page.h"
 
 namespace flux::golden {
@@ -35,6 +36,12 @@ Samples samples_of_version_4() {
            {{},
             ctrl::RecoverBehindGroups{{.timeline = {.id = api::TimelineId(3)}, .survivors = {NodeId(2)}, .groups = {}},
                                       {{GroupId(1), ConfigNum(9)}}}})},
+      {"controller/command/56", ctrl::encode_command({{}, ctrl::StartMember{NodeId(4), "name"}})},
+      {"controller/command/57", ctrl::encode_command({{}, ctrl::PromoteMember{NodeId(4)}})},
+      {"controller/command/58", ctrl::encode_command({{}, ctrl::RemoveMember{NodeId(4)}})},
+      {"controller/command/59", ctrl::encode_command({{}, ctrl::ChooseLeader{GroupId(1), NodeId(4)}})},
+      {"etcd/free", write_fields(types::etcd::Free{7})},
+      {"etcd/hold", write_fields(types::etcd::Hold{3, 7})},
       {"identity", node::encode_identity({.pinned = kVersion4})},
       {"load/zeros", load_after_zeros()},
       {"page/numbers", page_of_numbers(types::Page::Items::kNumbers, "")},

@@ -15,6 +15,7 @@ constexpr size_t kWriteAnswerBytes = 16_KiB;
 // Lists that began before a compaction have so long to end.
 constexpr uint64_t kFreeingDelayTicks = 60 * kTicksInSecond;
 constexpr uint64_t kEventsBetweenFreeing = 128;
+constexpr size_t kHoldsMax = 4'096;
 
 // The store had reached the revision at the tick.
 struct Mark {
@@ -22,6 +23,9 @@ struct Mark {
   int64_t revision = 0;
   static void fields(auto& self, auto& io) { io(self.tick, self.revision); }
 };
+
+// The revisions that readers need, by their holders, each with the tick of its last Hold.
+using Holds = std::map<uint64_t, Mark>;
 
 // The steps that time brings.
 struct Schedule {
@@ -124,7 +128,26 @@ class Run {
     if (compact.revision <= head().compacted) return Refusal::kCompacted;
     if (compact.revision > head().revision) return Refusal::kFutureRevision;
     head().compacted = compact.revision;
-    if (compact.frees_now) store_->history().raise_horizon(compact.revision), store_->history().free_some();
+    if (compact.frees_now) raise_horizon(compact.revision), store_->history().free_some();
+    return changed();
+  }
+
+  Refusal run(const Free& free, Nothing&) {
+    if (free.revision > head().compacted) return Refusal::kFutureRevision;
+    if (free.revision <= head().horizon) return Refusal::kNone;
+    raise_horizon(free.revision), store_->history().free_some();
+    return changed();
+  }
+
+  Refusal run(const Hold& hold, Nothing&) {
+    if (hold.revision && *hold.revision < head().horizon) return Refusal::kCompacted;
+    if (!keys_.type(0)) return Refusal::kNone;
+    Holds holds = lasting_holds();
+    holds.erase(hold.holder);
+    if (holds.size() >= kHoldsMax) return Refusal::kTooManyKeys;
+    if (hold.revision) holds[hold.holder] = {head().tick, *hold.revision};
+    const Name name(Tag::kHolds);
+    holds.empty() ? store_->parts().erase(name.bytes()) : store_->parts().put(name.bytes(), write_fields(holds));
     return changed();
   }
 
@@ -227,6 +250,19 @@ class Run {
  private:
   Refusal changed() { return has_changed_ = true, Refusal::kNone; }
 
+  Holds lasting_holds() {
+    std::string stored;
+    if (!store_->parts().get(Name(Tag::kHolds).bytes(), stored)) return {};
+    auto holds = store_->parts().decode<Holds>(stored);
+    std::erase_if(holds, [this](const auto& each) { return head().tick - each.second.tick > Hold::kTicks; });
+    return holds;
+  }
+
+  void raise_horizon(int64_t revision) {
+    for (const auto& [holder, hold] : lasting_holds()) revision = std::min(revision, hold.revision);
+    store_->history().raise_horizon(revision);
+  }
+
   // Ticks alone would fall behind many writers.
   void free_after_writing(uint64_t events_before) {
     if (head().events / kEventsBetweenFreeing != events_before / kEventsBetweenFreeing) store_->history().free_some();
@@ -271,7 +307,7 @@ class Run {
       now.compacted = std::max(now.compacted, now.revision - static_cast<int64_t>(retention.revisions));
 
     if (schedule.compaction && now.tick - schedule.compaction->tick >= kFreeingDelayTicks)
-      store_->history().raise_horizon(std::exchange(schedule.compaction, std::nullopt)->revision);
+      raise_horizon(std::exchange(schedule.compaction, std::nullopt)->revision);
     if (!schedule.compaction && now.horizon < now.compacted) schedule.compaction = {now.tick, now.compacted};
     if (const std::string bytes = write_fields(schedule); bytes != stored) store_->parts().put(name.bytes(), bytes);
   }
@@ -308,7 +344,7 @@ void run_command(std::string_view arguments, Keys& keys, Answer& answer) {
 
 template <typename Request, Memory memory>
 Row store_row(std::string_view name, Work work, uint16_t number) {
-  Row made{kVersion3, number, name, 0, kOneKey, memory, work, ""};
+  Row made{number < Hold::kNumber ? kVersion3 : kVersion4, number, name, 0, kOneKey, memory, work, ""};
   made.run = run_command<Request, memory>;
   made.show = [](std::string_view arguments) {
     Command<Request> command;
@@ -362,6 +398,8 @@ Rows etcd_rows() {
       store_row<BeginImport, kFrees>("etcd.begin-import", kSmall),
       store_row<ImportEvents, kGrows>("etcd.import", kSome),
       store_row<EndImport, kFrees>("etcd.end-import", kSmall),
+      store_row<Hold, kFrees>("etcd.hold", kSmall),
+      store_row<Free, kFrees>("etcd.free", kSome),
   };
 }
 

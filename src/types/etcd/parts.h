@@ -12,8 +12,9 @@ namespace flux::types::etcd {
 
 // The first byte of a part's name. Pages have lower ones.
 enum class Tag : char {
-  kDue = 'D',       // tick, lease
-  kEvent = 'E',     // moment -> Event
+  kDue = 'D',    // tick, lease
+  kEvent = 'E',  // moment -> Event
+  kHolds = 'H',
   kAttached = 'K',  // lease, key
   kLease = 'L',     // lease -> LeaseInfo
   kOld = 'O',       // escaped key, the moment that ended the state -> State

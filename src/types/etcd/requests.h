@@ -314,6 +314,25 @@ struct Puts {
   static void fields(auto& self, auto& io) { io(self.puts); }
 };
 
+// Keeps the history that reads at this revision need from being freed, for half a minute of the store's time. It
+// replaces the earlier hold of the same holder. Since cluster version 4, as is Free.
+struct Hold {
+  static constexpr uint16_t kNumber = 321;
+  static constexpr uint64_t kTicks = 30 * kTicksInSecond;
+  using Answer = Nothing;
+  uint64_t holder = 0;
+  std::optional<int64_t> revision = {};  // none: ends the hold
+  static void fields(auto& self, auto& io) { io(fixed(self.holder), self.revision); }
+};
+
+// Begins to free the history before a compaction, as far as no hold keeps it.
+struct Free {
+  static constexpr uint16_t kNumber = 322;
+  using Answer = Nothing;
+  int64_t revision = 0;
+  static void fields(auto& self, auto& io) { io(self.revision); }
+};
+
 // --- Imports ---------------------------------------------------------------------------------------------------------
 
 // Closes a store without events, leases and users, or discards the import that Stamp::import names. Without an import,
@@ -345,6 +364,6 @@ struct EndImport {
   static void fields(auto& self, auto& io) { io(self.revision, self.compacted, self.jumps); }
 };
 
-constexpr bool is_of_store(uint16_t number) { return ReadHead::kNumber <= number && number <= Puts::kNumber; }
+constexpr bool is_of_store(uint16_t number) { return ReadHead::kNumber <= number && number <= Free::kNumber; }
 
 }  // namespace flux::types::etcd

@@ -16,6 +16,7 @@ void send(api::KvService& kv, const Encoded& command, const Route& route, Answer
     return kv.read({.what = api::GetRequest{.keys = {&kStoreKey, 1}, .query = {api::Aspect::kOperation, query}},
                     .keyspace = route.keyspace,
                     .consistency = route.consistency,
+                    .after = route.after,
                     .deadline = route.deadline},
                    [done = std::move(done)](const api::ReadReply& reply) mutable {
                      if (!reply.status.ok()) return done(reply.status, {});

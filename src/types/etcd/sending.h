@@ -30,6 +30,7 @@ struct Encoded {
 struct Route {
   api::KeyspaceRef keyspace;
   api::Consistency consistency = api::Consistency::kLinearizable;
+  std::span<const api::Position> after = {};  // for kSession
   MonoTime deadline = MonoTime::infinite();
 };
 
