@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 #include <openssl/err.h>
+#include <openssl/x509v3.h>
 
 #include <algorithm>
 #include <cstring>
@@ -73,13 +74,13 @@ struct Callbacks {
     return bio;
   }
 
-  // The chain of certificates was checked. Between nodes, the other side must also be a node of the same cluster.
+  // The chain of certificates was checked. The options may want more of the other side.
   static int verify(int is_valid, X509_STORE_CTX* check) {
     const void* const ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
     is_valid = judge_revocation(is_valid, check);
     if (is_valid != 1 || X509_STORE_CTX_get_error_depth(check) != 0) return is_valid;
     auto* const owner = static_cast<SslOwner*>(SSL_get_ex_data(static_cast<const SSL*>(ssl), 0));
-    if (static_cast<Connection*>(owner)->is_node_of_cluster(X509_STORE_CTX_get0_cert(check))) return 1;
+    if (static_cast<Connection*>(owner)->is_welcome(X509_STORE_CTX_get0_cert(check))) return 1;
     X509_STORE_CTX_set_error(check, X509_V_ERR_APPLICATION_VERIFICATION);
     return 0;
   }
@@ -165,7 +166,8 @@ Connection::Connection(std::shared_ptr<Purpose> purpose, env::Loop& loop, std::u
     SSL_set_alpn_protos(ssl, reinterpret_cast<const unsigned char*>(offered.data()),
                         static_cast<unsigned int>(offered.size()));
   }
-  SSL_set_verify(ssl, mode, between_nodes ? Callbacks::verify : nullptr);
+  const bool wants_more = between_nodes || !context.allowed_names.empty() || !context.allowed_hosts.empty();
+  SSL_set_verify(ssl, mode, wants_more ? Callbacks::verify : nullptr);
 }
 
 void Connection::start(Micros timeout) {
@@ -179,7 +181,7 @@ void Connection::start(Micros timeout) {
 void Connection::expect_host(const env::Address& address) {
   address_ = address.to_string();
   host_ = address.host;
-  if (purpose_->context->options().between_nodes()) return;  // the name of the node matters, not its address
+  if (!loaded_->self.node.empty()) return;  // the name of the node matters, not its address
   SSL* const ssl = ssl_.get();
   if (X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host_.c_str()) != 1) {
     ERR_clear_error();
@@ -231,6 +233,24 @@ void Connection::opened() {
     std::exchange(connected_, nullptr)(std::unique_ptr<env::Stream>(std::make_unique<Stream>(shared_from_this())));
   }
   if (state_ == State::kOpen && (!outbox_.empty() || closing_)) wrote();
+}
+
+bool Connection::is_welcome(X509* certificate) {
+  const ContextOptions& options = purpose_->context->options();
+  const std::string name = name_part(certificate, NID_commonName);
+  const auto is_for = [&](const std::string& host) {
+    return X509_check_ip_asc(certificate, host.c_str(), 0) == 1 ||
+           X509_check_host(certificate, host.data(), host.size(), X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, nullptr) == 1;
+  };
+  const bool is_listed = (options.allowed_names.empty() || std::ranges::contains(options.allowed_names, name)) &&
+                         (options.allowed_hosts.empty() || std::ranges::any_of(options.allowed_hosts, is_for));
+  if (role_ == Role::kServer && !is_listed)
+    return refusal_ = fmt::format("the certificate of '{}' has none of the allowed names", name), false;
+  if (!options.between_nodes()) return true;
+  if (!loaded_->self.node.empty()) return is_node_of_cluster(certificate);
+  // One authority often signs for members and for their clients, which must not pass as members.
+  if (X509_check_purpose(certificate, X509_PURPOSE_SSL_SERVER, 0) == 1) return true;
+  return refusal_ = fmt::format("'{}' has the certificate of a client", name), false;
 }
 
 bool Connection::is_node_of_cluster(const X509* certificate) {

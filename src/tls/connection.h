@@ -82,6 +82,7 @@ class Connection final : public env::StreamHandler, public SslOwner, public std:
   void hold();
   void go_on_later();
   void go_on();
+  bool is_welcome(X509* certificate);
   bool is_node_of_cluster(const X509* certificate);
   Status take_failure();
   void finish(Status reason);

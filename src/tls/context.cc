@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/progress.h"
 #include "base/text_file.h"
+#include "base/values.h"
 #include "tls/openssl.h"
 
 namespace flux::tls {
@@ -96,7 +97,7 @@ Status check_time(const PemFile& file, const X509* certificate) {
 // Checks that the other nodes will accept the certificate.
 Result<NodeName> check_node(const ContextOptions& options, SSL_CTX* ssl, X509* certificate) {
   const std::optional<NodeName> name = NodeName::of(certificate);
-  if (!name || name->node != options.node) {
+  if (name ? name->node != options.node : !options.takes_host_certificates) {
     return wrong(
         options.certificate,
         fmt::format("the certificate {}, but this node is called '{}' and needs the URI name {}; make one with "
@@ -121,7 +122,7 @@ Result<NodeName> check_node(const ContextOptions& options, SSL_CTX* ssl, X509* c
     if (X509_check_purpose(certificate, purpose, 0) == 1) continue;
     return wrong(options.certificate, "its extended key usage must allow both serverAuth and clientAuth");
   }
-  return *name;
+  return name.value_or(NodeName());
 }
 
 SslOwner& owner_of(const SSL* ssl) { return *static_cast<SslOwner*>(SSL_get_ex_data(ssl, 0)); }
@@ -152,9 +153,12 @@ int keep_session(SSL* ssl, SSL_SESSION* session) {
 std::shared_ptr<SSL_CTX> make_ssl(const ContextOptions& options) {
   std::shared_ptr<SSL_CTX> ssl(SSL_CTX_new(TLS_method()), SSL_CTX_free);
   SSL_CTX* const it = ssl.get();
-  bool done = SSL_CTX_set_min_proto_version(it, TLS1_2_VERSION) == 1;
+  const auto number_of = [](Version version) { return version == Version::k12 ? TLS1_2_VERSION : TLS1_3_VERSION; };
+  const auto& [oldest, newest, ciphers] = options.protocols;
+  bool done = SSL_CTX_set_min_proto_version(it, number_of(oldest)) == 1 &&
+              SSL_CTX_set_max_proto_version(it, number_of(newest)) == 1;
   // AES with 128 bits comes first: it is as safe for this, and faster.
-  done = done && SSL_CTX_set_cipher_list(it, "ECDHE+AESGCM:ECDHE+CHACHA20") == 1;
+  done = done && SSL_CTX_set_cipher_list(it, ciphers.empty() ? "ECDHE+AESGCM:ECDHE+CHACHA20" : ciphers.c_str()) == 1;
   done = done && SSL_CTX_set_ciphersuites(
                      it, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256") == 1;
   // Every client has one of these curves. An exchange with P-384 or P-521 takes several milliseconds, in which the loop
@@ -181,6 +185,30 @@ std::shared_ptr<SSL_CTX> make_ssl(const ContextOptions& options) {
 }
 
 }  // namespace
+
+Result<std::string> cipher_list_of(std::string_view names) {
+  const std::unique_ptr<SSL_CTX, Freer<SSL_CTX_free>> trial(SSL_CTX_new(TLS_method()));
+  std::string list;
+  bool has_dropped = false;
+  for (const std::string_view given : split_list(names)) {
+    std::string name(given);
+    if (name.ends_with("_POLY1305")) name += "_SHA256";  // as Go spells it
+    const std::string own = OPENSSL_cipher_name(name.c_str());
+    if (own == name) continue;  // only the suites of TLS 1.3 have one name in both
+    // Lists for Go name these broken ones, which OpenSSL is built without.
+    const bool is_broken = name.contains("_WITH_3DES_") || name.contains("_WITH_RC4_");
+    has_dropped = has_dropped || is_broken;
+    if (is_broken) continue;
+    if (own == "(NONE)" || own.contains("NULL") || name.contains("_anon_") ||
+        SSL_CTX_set_cipher_list(trial.get(), own.c_str()) != 1) {
+      ERR_clear_error();
+      return invalid_argument(fmt::format("'{}' is no cipher suite that this build has", given));
+    }
+    list += (list.empty() ? "" : ":") + own;
+  }
+  if (list.empty() && has_dropped) return invalid_argument("suites with RC4 or 3DES are not offered; name another");
+  return list;
+}
 
 int judge_revocation(int is_valid, X509_STORE_CTX* check) {
   const int error = X509_STORE_CTX_get_error(check);

@@ -25,6 +25,17 @@ struct PemFile {
 // A server ignores the certificates of its clients, checks those that it gets, or requires them.
 enum class ClientCertificates : uint8_t { kIgnored, kOptional, kRequired };
 
+enum class Version : uint8_t { k12, k13 };
+
+struct Protocols {
+  Version oldest = Version::k12;
+  Version newest = Version::k13;
+  std::string ciphers = {};  // for TLS 1.2, from cipher_list_of(); empty: those with ECDHE and AEAD
+};
+
+// Takes the names of IANA, separated by commas. Those of TLS 1.3 change nothing. kInvalidArgument names an unknown one.
+Result<std::string> cipher_list_of(std::string_view names);
+
 struct ContextOptions {
   PemFile certificate;  // may also have those of the authorities between it and the root
   PemFile key;
@@ -36,6 +47,12 @@ struct ContextOptions {
   // Not empty: the connections are those between nodes, and this is the name of this one. Both sides must then show the
   // certificate of a node (node_name.h) of the same cluster.
   std::string node;
+  // Between nodes: if this node's certificate names no node, then any certificate of a host is that of a node.
+  bool takes_host_certificates = false;
+  // If not empty, the certificate of a client must have one of these common names, and be for one of these hosts.
+  std::vector<std::string> allowed_names = {};
+  std::vector<std::string> allowed_hosts = {};
+  Protocols protocols = {};
 
   bool between_nodes() const { return !node.empty(); }
 };
@@ -63,7 +80,7 @@ class Context {
   struct Loaded {
     std::shared_ptr<SSL_CTX> ssl;
     int64_t expires = 0;  // in seconds since 1970; 0: there is no certificate
-    NodeName self;        // between nodes
+    NodeName self;        // between nodes; empty if the certificate is that of a host
   };
   std::shared_ptr<const Loaded> loaded() const;
   const ContextOptions& options() const { return options_; }
