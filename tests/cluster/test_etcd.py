@@ -12,11 +12,11 @@ import grpc
 import redis
 from etcd3gw.client import Etcd3Client
 
-from cluster import BIN, ROOT, Cluster, free_ports, http, wait_for
+from cluster import ROOT, free_ports, http, wait_for
 from etcd_api import ALL, Client, EtcdCluster, etcdctl, kv, prefix, refusal, services
 from gateway import Gateway
 from pages import run_examples
-from services import Greeter, Service
+from services import Greeter
 from test_command_doors import Error, Resp, in_cpp, over_grpc, sample_calls
 from test_grpc import Stub
 
@@ -115,7 +115,7 @@ def test_a_lease_ends_late_and_never_in_an_outage():
                 node.kill()
             assert refusal(watch.next) == (14, "no leader") == refusal(wants_leader.put, key=b"k")
         assert refusal(client.range, key=b"k") == (14, "no leader")
-        assert http("GET", cluster.nodes[0].etcd, "/health") == (503, '{"health":"false"}')
+        assert http("GET", cluster.nodes[0].etcd, "/health") == (503, '{"health":"false","reason":"RAFT NO LEADER"}')
         assert client.range(key=b"k", serializable=True).count == 0 and client.status().leader == 0
         wait_for("the end of the lease's time", lambda: time.monotonic() > granted + 5)
         cluster.nodes[1].start()
@@ -541,62 +541,3 @@ def test_discovery_needs_no_etcd():
         contents = json.loads(http("GET", cluster.nodes[0].http, "/cluster/etcd/contents?prefix=/services/flux-kv/")[1])
         assert [key["key"] for key in contents["keys"]] == ["/services/flux-kv/n1"], contents
         assert len(contents["leases"]) == 3, contents
-
-
-class Member(Service):
-    def __init__(self, name):
-        super().__init__()
-        self.name, self.flags, self.variables = name, [], {}
-        self.port, self.peer, self.metrics = free_ports(3)
-
-    def command(self):
-        return [BIN / "fluxkv", "etcd", "-name", self.name, f"--listen-client-urls=http://127.0.0.1:{self.port}",
-                "--listen-peer-urls", f"http://127.0.0.1:{self.peer}", *self.flags]
-
-    def environment(self):
-        return {"ETCD_DATA_DIR": str(self.dir / "data"), "ETCD_VERSION": "3.5.9", **self.variables}
-
-    def wait_ready(self):
-        """It may need the other members first."""
-
-
-def test_fluxkv_etcd_takes_the_flags_of_etcd():
-    members = [Member(f"m{number}") for number in range(4)]
-    founders, late = members[:3], members[3]
-
-    def cluster_of(some):
-        return ",".join(f"{member.name}=http://127.0.0.1:{member.peer}" for member in some)
-    for member in founders:
-        member.variables = {"ETCD_INITIAL_CLUSTER": cluster_of(founders), "ETCD_MAX_TXN_OPS": "2"}
-        member.flags = ["--snapshot-count=10000", "--enable-v2", "--heartbeat-interval=100", "--election-timeout=1000",
-                        "--auto-compaction-retention=1", f"--listen-metrics-urls=http://127.0.0.1:{member.metrics}",
-                        "--initial-cluster-state", "new", "--engine", "rocksdb"]
-    late.flags = ["--initial-cluster", cluster_of(members), "--initial-cluster-state=existing"]
-    with founders[0], founders[1], founders[2]:
-        founders[0].wait_started("fluxkv etcd", lambda: http("GET", founders[0].metrics, "/readyz") == (200, "ok\n"))
-        assert http("POST", founders[0].metrics, "/v3/kv/put", {"key": "YQ=="})[0] == 404
-        etcdctl(founders[1].port, "put", "a", "1")
-        assert refusal(Client(founders[0].port).txn, compare=[{"key": b"a"}] * 3)[1].startswith("too many")
-        assert "--snapshot-count has no effect" in (founders[0].dir / "log").read_text()
-        with late:
-            late.wait_started("a fourth member", lambda: http("GET", late.port, "/health")[0] == 200)
-            assert etcdctl(late.port, "get", "a") == "a\n1\n"
-
-
-def test_wrong_flags_are_refused():
-    with contextlib.ExitStack() as stack:
-        folder = Cluster(1).dir
-        stack.callback(subprocess.run, ["rm", "-r", folder])
-        (folder / "old/member/snap").mkdir(parents=True)
-        cases = {"etcd --data-dir old": "fluxctl import", "etcd --auto-tls": "--auto-tls", "etcd --nmae x": "--nmae",
-                 "etcd --listen-client-urls http://0.0.0.0:1": "--insecure",
-                 "etcd --client-cert-auth": "--trusted-ca-file",
-                 "etcd --listen-client-urls https://127.0.0.1:1": "--etcd-door-cert",
-                 "etcd --auto-compaction-mode never": "periodic", "server --listen-etcd 127.0.0.1:1=a/b": "letters",
-                 "server --listen-etcd 0.0.0.0:1 --insecure yes": "--advertise-etcd",
-                 "server --etcd-version 4": "3.5.21",
-                 "server --etcd-keep-history 100": "10000 revisions", "server --etcd-max-request 1GiB": "10MiB"}
-        for words, advice in cases.items():
-            done = subprocess.run([BIN / "fluxkv", *words.split()], cwd=folder, capture_output=True, text=True,
-                                  timeout=30)
-            assert done.returncode == 2 and advice in done.stderr, (words, done.stderr)

@@ -1,24 +1,12 @@
 // The service Auth. A change edits a copy of the rules and stores that; the store refuses it if the rules were old.
+#include <absl/strings/escaping.h>
 #include <etcd/services.pb.h>
+#include <fmt/format.h>
 
-#include "server/access/secret.h"
 #include "server/etcd/methods.h"
 
 namespace flux::server::etcd {
 namespace {
-
-constexpr uint64_t kWaitingHashesMax = 256;
-
-// Runs `work`, which takes tens of milliseconds, outside the loop, and then `done` with its result.
-void hash_slowly(const CallPtr& call, const auto& work, const auto& done) {
-  Context& context = call->context();
-  if (context.facts.hashes >= kWaitingHashesMax) return call->fail(errors::kTooManyRequests);
-  ++context.facts.hashes;
-  const auto result = std::make_shared<decltype(work())>();
-  context.options.hashing->submit(
-      context.loop, [result, work] { *result = work(); }, [] {},
-      context.lifetime.guard([&context, result, done] { --context.facts.hashes, done(*result); }));
-}
 
 // Gives the outcome of a judgement that rests on the loop's rules, once the store has confirmed them.
 void conclude(const CallPtr& call, rpc::CallStatus status, std::string fields = {}) {
@@ -50,22 +38,29 @@ template <typename Request, rpc::CallStatus (*edit)(const Request&, const std::s
 void handle_change_with_password(const CallPtr& call) {
   Request request;
   if (!call->parse(request)) return;
-  if (!request.hashedpassword().empty())
-    return call->fail(Error{rpc::Code::kInvalidArgument, "a password cannot be given as a hash"});
-  hash_slowly(
-      call, [password = request.password()] { return access::hash_password(password, {}); },
-      [call, request](const std::string& hash) {
-        change_rules(call, [&](Rules& rules) { return edit(request, hash, rules); });
-      });
+  const auto store = [call, request](const std::string& hash) {
+    change_rules(call, [&](Rules& rules) { return edit(request, hash, rules); });
+  };
+  Context& context = call->context();
+  const bool has_bcrypt = context.services.admin->cluster_version() >= kVersion4;
+  if (!request.password().empty() || request.hashedpassword().empty())
+    return context.passwords.hash(call->exchange(), request.password(), has_bcrypt, store);
+  std::string hash;
+  if (has_bcrypt && absl::Base64Unescape(request.hashedpassword(), &hash) && is_bcrypt_hash(hash)) return store(hash);
+  call->fail(Error{rpc::Code::kInvalidArgument, has_bcrypt ? "the hashed password is no hash of bcrypt in base64"
+                                                           : "a hashed password needs 'fluxctl upgrade finalize'"});
 }
 
 // --- Logins
 
-rpc::CallStatus enable(const etcdpb::EmptyRequest&, Rules& rules) {
-  if (!rules.users.contains(kRoot)) return errors::kNoRootUser;
-  if (!rules.users[kRoot].roles.contains(kRoot)) return errors::kNoRootRole;
-  if (!std::exchange(rules.is_enabled, true)) rules.secret = access::random_hex(64);
-  return {};
+void handle_enable(const CallPtr& call) {
+  change_rules(call, [&entropy = call->context().options.entropy](Rules& rules) -> rpc::CallStatus {
+    if (!rules.users.contains(kRoot)) return errors::kNoRootUser;
+    if (!rules.users[kRoot].roles.contains(kRoot)) return errors::kNoRootRole;
+    if (std::exchange(rules.is_enabled, true)) return {};
+    const std::array<uint64_t, 4> secret = {entropy(), entropy(), entropy(), entropy()};
+    return rules.secret = fmt::format("{:016x}", fmt::join(secret, "")), rpc::CallStatus();
+  });
 }
 
 rpc::CallStatus disable(const etcdpb::EmptyRequest&, Rules& rules) {
@@ -102,19 +97,21 @@ void handle_authenticate(const CallPtr& call) {
   Context& context = call->context();
   const Rules& rules = context.logins.rules();
   if (!rules.is_enabled) return conclude(call, errors::kAuthDisabled);
-  const std::vector<std::string> hashes = {hash_of_user(rules, request.name())};
-  etcdpb::AuthenticateResponse response;
-  if (!hashes.front().empty()) response.set_token(rules.make_token(request.name(), context.loop.wall_now()));
+  const std::string hash = hash_of_user(rules, request.name());
   access::Access* const access = context.services.access;
   const std::string& address = call->exchange()->caller().address;
   // The hash stands for the user, so an old password is trusted no longer.
-  const access::Credentials given{.user = hashes.front(), .secret = request.password()};
-  const auto take = [=, fields = response.SerializeAsString(), name = request.name()](bool is_right) {
-    if (!is_right) return refuse_login(call, name);
+  const access::Credentials given{.user = hash, .secret = request.password()};
+  const auto take = [=, name = request.name()](bool is_right) {
+    const Logins& logins = call->context().logins;
+    // The rules may have changed while the password waited. The store then has the call run again.
+    if (!is_right || hash_of_user(logins.rules(), name) != hash) return refuse_login(call, name);
     if (access != nullptr) access->note_login(address, given);
-    conclude(call, {}, fields);
+    etcdpb::AuthenticateResponse response;
+    response.set_token(logins.make_token(name));
+    conclude(call, {}, response.SerializeAsString());
   };
-  const auto check = [=] { hash_slowly(call, [=] { return access::is_known_password(given.secret, hashes); }, take); };
+  const auto check = [=] { call->context().passwords.check(call->exchange(), given.secret, hash, take); };
   const std::optional<Micros> wait =
       access != nullptr ? access->take_login_turn(address, given, context.loop.now()) : Micros(0);
   if (!wait) return call->fail(errors::kTooManyRequests);
@@ -236,8 +233,8 @@ Method change_method(std::string_view path, std::string_view route, const Policy
 Methods auth_methods() {
   using namespace etcdpb;  // NOLINT(google-build-using-namespace)
   return {
-      change_method<EmptyRequest, enable>("/etcdserverpb.Auth/AuthEnable", "auth/enable",
-                                          {kEtcdRoot, line_for_each("etcd auth enable"), kAddsNothing}),
+      method<EmptyRequest, HeaderResponse>("/etcdserverpb.Auth/AuthEnable", "auth/enable",
+                                           {kEtcdRoot, line_for_each("etcd auth enable"), kAddsNothing}, handle_enable),
       change_method<EmptyRequest, disable>("/etcdserverpb.Auth/AuthDisable", "auth/disable",
                                            {kEtcdRoot, line_for_each("etcd auth disable"), kAddsNothing}),
       method<EmptyRequest, AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", "auth/status",

@@ -19,6 +19,7 @@ std::string fields_of(const Method& method, const std::string& bytes) {
 
 void Call::start(Context& context, ExchangePtr exchange, std::string_view request, const Method& method,
                  Handler handler) {
+  exchange->count_received(request.size());
   if (request.size() > context.options.tuning.request_bytes_max) return exchange->finish(errors::kRequestTooLarge);
   if (exchange->caller().wants_leader && !context.facts.has_leader) return exchange->finish(errors::kNoLeader);
   if (handler == nullptr) handler = method.handle;
@@ -66,7 +67,12 @@ void Call::run_with_new_rules() {
     if (!is_ok(status)) return self->fail(status);
     if (self->exchange_->is_open()) self->run();
   };
-  is_serializable_ ? context_.logins.catch_up(std::move(again)) : context_.logins.refresh(std::move(again));
+  context_.logins.catch_up(freshness_, std::move(again));
+}
+
+void Call::pin(store::Moment before) {
+  const MonoTime now = context_.loop.now();
+  pin_ ? pin_->use(now, before.revision - 1) : void(pin_.emplace(context_.facts.pins, before.revision - 1, now));
 }
 
 bool Call::parse(google::protobuf::MessageLite& request) {

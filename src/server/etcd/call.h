@@ -24,6 +24,7 @@ struct Method {
   void (*handle)(const CallPtr& call) = nullptr;
   Receive receive = nullptr;
   bool answers_stream = false;
+  Freshness freshness = Freshness::kLinearizable;  // of its reads
 };
 
 class Call final : public std::enable_shared_from_this<Call> {
@@ -37,7 +38,8 @@ class Call final : public std::enable_shared_from_this<Call> {
         exchange_(std::move(exchange)),
         request_(request),
         method_(method),
-        handler_(std::move(handler)) {}
+        handler_(std::move(handler)),
+        freshness_(method.freshness) {}
 
   Context& context() const { return context_; }
   const ExchangePtr& exchange() const { return exchange_; }
@@ -81,15 +83,18 @@ class Call final : public std::enable_shared_from_this<Call> {
   // As ask(), for the reads that complete an answer. The handler does not run again, and the header stays.
   template <typename Request>
   void ask_more(const Request& request, auto done) {
+    if (pin_) pin_->use(context_.loop.now());
     context_.link.ask(
-        request, {.is_serializable = is_serializable_, .deadline = deadline()},
+        request, {.freshness = freshness_, .deadline = deadline()},
         [self = shared_from_this(), done = std::move(done)](const Outcome& outcome, auto& answer) mutable {
           if (!outcome.ok()) return self->fail(outcome.status);
           if (outcome.keyspace != self->newest_.keyspace) return self->fail(errors::kDropped);
           if (self->exchange_->is_open()) done(answer);
         });
   }
-  void set_serializable(bool is) { is_serializable_ = is; }
+  // Keeps a compaction from freeing what ask_more() reads before this moment.
+  void pin(store::Moment before);
+  void set_serializable(bool is) { freshness_ = is ? Freshness::kShown : Freshness::kLinearizable; }
   // For a request that needs no right.
   void ignore_rules() { rules_.reset(); }
   // Notes a change of the memory that the answer takes. Returns false if it has ended the call, for lack of room.
@@ -106,7 +111,7 @@ class Call final : public std::enable_shared_from_this<Call> {
 
  private:
   MonoTime deadline() const { return exchange_->caller().deadline; }
-  Terms terms() const { return {.rules = rules_, .is_serializable = is_serializable_, .deadline = deadline()}; }
+  Terms terms() const { return {.rules = rules_, .freshness = freshness_, .deadline = deadline()}; }
   void run();
   void run_with_new_rules();
   // Returns false if the handler runs again.
@@ -124,7 +129,8 @@ class Call final : public std::enable_shared_from_this<Call> {
   size_t held_bytes_ = 0;
   ByteShare share_{context_.options.waiting_bytes};
   uint32_t refreshes_ = 0;
-  bool is_serializable_ = false;
+  Freshness freshness_;
+  std::optional<Pins::Pin> pin_;
   Outcome newest_;
 };
 

@@ -27,6 +27,13 @@ void OpenStreams::sweep() {
   if (!streams_.empty()) timer_.start(kTickTime, [this] { sweep(); });
 }
 
+Context::Context(const LoopServices& of_loop, const DoorOptions& of_door, Facts& shared, size_t method_count)
+    : services(of_loop),
+      loop(*of_loop.loop),
+      options(of_door),
+      facts(shared),
+      calls(facts.calls.emplace_back(std::make_shared<std::vector<CallCounts>>(method_count))) {}
+
 std::string Context::header(int64_t revision, Term term) const {
   std::string fields, header;
   wire::add_number(fields, 1, options.cluster);
@@ -40,7 +47,7 @@ std::string Context::header(int64_t revision, Term term) const {
 access::Client Context::client_of(const Caller& caller) const {
   const Rules& rules = logins.rules();
   std::string user = caller.token.empty() || !rules.is_enabled ? caller.certified_name
-                                                               : rules.user_of_token(caller.token, {}).value_or("");
+                                                               : rules.read_token(caller.token).value_or(Token()).user;
   return {user.empty() ? "(no login)" : std::move(user), caller.address, {}, "etcd"};
 }
 

@@ -1,26 +1,11 @@
 // The state that the calls of a door share.
 #pragma once
 
-#include <atomic>
-
 #include "server/etcd/joiner.h"
+#include "server/etcd/passwords.h"
 #include "server/etcd/tail.h"
 
 namespace flux::server::etcd {
-
-// The state of the store and of the door, slightly delayed. Any thread.
-struct Facts {
-  std::atomic<bool> has_leader = true;
-  std::atomic<bool> lacks_space = false;  // the last put was refused for it
-  std::atomic<bool> is_importing = false;
-  std::atomic<uint64_t> bytes = 0;
-  std::atomic<uint64_t> keys = 0;
-  std::atomic<uint64_t> leases = 0;
-  std::atomic<int64_t> revision = 0;
-  std::atomic<int64_t> compacted = 0;
-  std::atomic<uint64_t> watchers = 0;
-  std::atomic<uint64_t> hashes = 0;  // passwords that wait to be hashed
-};
 
 // Keeps the calls that have no natural end, and ends them when the leader is gone or the node stops.
 class OpenStreams {
@@ -43,12 +28,12 @@ class OpenStreams {
 
 // Belongs to one loop. Handlers may outlive it, but then they never run.
 struct Context {
-  Context(const LoopServices& of_loop, const DoorOptions& of_door, Facts& shared)
-      : services(of_loop), loop(*of_loop.loop), options(of_door), facts(shared) {}
+  Context(const LoopServices& of_loop, const DoorOptions& of_door, Facts& shared, size_t method_count);
 
   // Returns the field `header` of a response.
   std::string header(int64_t revision, Term term) const;
   bool is_over_quota() const { return options.tuning.quota_bytes != 0 && facts.bytes > options.tuning.quota_bytes; }
+  bool is_full() const { return facts.lacks_space || is_over_quota(); }
 
   // For the audit stream.
   access::AuditLog* audit_log() const { return services.access != nullptr ? services.access->audit_log() : nullptr; }
@@ -60,10 +45,12 @@ struct Context {
   env::Loop& loop;
   const DoorOptions& options;
   Facts& facts;
-  Link link{services, options};
+  const std::shared_ptr<std::vector<CallCounts>> calls;  // for each method
+  Link link{services, options, facts};
   Joiner<store::Get> gets{loop, link};
   Joiner<store::Put> puts{loop, link};
-  Logins logins{loop, link, options};
+  Logins logins{loop, link, options, facts.tokens};
+  Passwords passwords{loop, options};
   Tail tail{loop, link, logins};
   OpenStreams streams{loop, facts};
   Lifetime lifetime;

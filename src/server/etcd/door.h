@@ -1,4 +1,4 @@
-// The etcd door: etcd's API v3 for one store, over gRPC and as JSON on one port (docs/protocols/etcd.md).
+// The etcd door: etcd's API v3 for one store, over gRPC and as JSON on the same ports (docs/protocols/etcd.md).
 #pragma once
 
 #include <memory>
@@ -13,13 +13,13 @@ namespace flux::server::etcd {
 // Destroy it after the loops have stopped.
 class Door {
  public:
-  static Result<std::unique_ptr<Door>> open(env::Network& network, const std::vector<LoopServices>& services,
-                                            DoorOptions options);
+  static std::unique_ptr<Door> open(const std::vector<LoopServices>& services, DoorOptions options);
   virtual ~Door() = default;
-  // Serves /health, /metrics and the other pages at a further address, without the API. Call it before the loops run.
+  // Serves the API at one more address, and returns that with its port. Call these two before the loops run.
+  virtual Result<env::Address> serve(env::Network& network, const env::Address& address, bool has_tls) = 0;
+  // Serves /health, /metrics and the other pages, without the API.
   virtual Status serve_pages(env::Network& network, const env::Address& address) = 0;
 
-  virtual env::Address local() const = 0;
   // Slightly delayed. Any thread.
   virtual api::StoreClients clients() const = 0;
   // Ends the watches, and tells clients to call another node. `done` runs on one of the loops when the other calls of

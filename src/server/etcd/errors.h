@@ -36,6 +36,13 @@ inline constexpr Error kStopped{kUnavailable, "server stopped"};
 inline constexpr Error kDropped{kUnavailable, "the store was dropped meanwhile"};
 inline constexpr Error kTooManyAnswers{kUnavailable, "too many answers wait to be read"};
 inline constexpr Error kNotLeader{kFailedPrecondition, "not leader"};
+inline constexpr Error kBadMemberUrls{kInvalidArgument, "given member URLs are invalid"};
+inline constexpr Error kPeerUrlExists{kFailedPrecondition, "Peer URLs already exists"};
+inline constexpr Error kMemberNotFound{kNotFound, "member not found"};
+inline constexpr Error kNotLearner{kFailedPrecondition, "can only promote a learner member"};
+inline constexpr Error kLearnerNotReady{kFailedPrecondition,
+                                        "can only promote a learner member which is in sync with leader"};
+inline constexpr Error kTooFewMembers{kFailedPrecondition, "re-configuration failed due to not enough started members"};
 inline constexpr Error kBadTransferee{kFailedPrecondition, "bad leader transferee"};
 
 inline constexpr Error kNoUserName{kInvalidArgument, "user name is empty"};

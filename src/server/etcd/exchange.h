@@ -8,6 +8,7 @@
 
 #include "rpc/call.h"
 #include "server/access/audit_line.h"
+#include "server/etcd/call_counts.h"
 #include "server/etcd/errors.h"
 
 namespace flux::server::etcd {
@@ -32,7 +33,9 @@ struct Caller {
 class Exchange {
  public:
   explicit Exchange(Caller caller) : caller_(std::move(caller)) {}
-  virtual ~Exchange() = default;
+  virtual ~Exchange() {
+    if (counts_ != nullptr) counts_->ended[static_cast<size_t>(rpc::Code::kCancelled)].add(1);
+  }
   Exchange(const Exchange&) = delete;
   Exchange& operator=(const Exchange&) = delete;
 
@@ -40,11 +43,15 @@ class Exchange {
   virtual bool is_open() const = 0;
 
   // As those of rpc::Call.
-  virtual void begin_message(size_t size) = 0;
+  void begin_message(size_t size) {
+    if (counts_ != nullptr) counts_->sent_bytes.add(size);
+    begin(size);
+  }
   virtual void append(std::string_view bytes) = 0;
   virtual void flush() = 0;
   void finish(rpc::CallStatus status) {
     if (line_) line_.end_as(outcome_of(status));
+    if (counts_ != nullptr) count_end(status.code);
     end(std::move(status));
   }
   virtual bool is_writable() const = 0;
@@ -58,12 +65,30 @@ class Exchange {
   // It ends with the exchange.
   access::AuditLine& line() { return line_; }
 
+  void count_in(std::shared_ptr<CallCounts> counts, env::Loop& loop) {
+    counts_ = std::move(counts), loop_ = &loop, began_ = loop.now();
+    counts_->started.add(1);
+  }
+  void count_received(size_t bytes) {
+    if (counts_ != nullptr) counts_->received_bytes.add(bytes);
+  }
+
  private:
+  void count_end(rpc::Code code) {
+    const MonoTime now = loop_->now();
+    if (!is_open()) code = now >= caller_.deadline ? rpc::Code::kDeadlineExceeded : rpc::Code::kCancelled;
+    counts_->ended[static_cast<size_t>(code)].add(1);
+    std::exchange(counts_, nullptr)->times.record(now - began_);
+  }
+  virtual void begin(size_t size) = 0;
   virtual void end(rpc::CallStatus status) = 0;
 
   const Caller caller_;
   access::AuditLine line_;
   bool has_written_ = false;
+  std::shared_ptr<CallCounts> counts_;  // null once the end is counted, and for a call of another method
+  env::Loop* loop_ = nullptr;
+  MonoTime began_;
 };
 
 using ExchangePtr = std::shared_ptr<Exchange>;

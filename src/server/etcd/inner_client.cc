@@ -18,7 +18,7 @@ class InnerExchange final : public Exchange {
         failed_(std::move(failed)) {}
 
   bool is_open() const override { return take_ != nullptr && (outer_ == nullptr || outer_->is_open()); }
-  void begin_message(size_t size) override { size_ = size, message_.clear(); }
+  void begin(size_t size) override { size_ = size, message_.clear(); }
   void append(std::string_view bytes) override {
     message_ += bytes;
     if (take_ != nullptr && !bytes.empty() && message_.size() == size_ && take_(message_))

@@ -19,6 +19,7 @@ struct Interval {
   // Points into this object.
   types::etcd::Range range() const { return {start, end.empty() ? types::etcd::Range::kNoEnd : end}; }
 
+  auto operator<=>(const Interval&) const = default;
   bool is_empty() const { return !reaches_beyond(start); }
   bool reaches_beyond(std::string_view key) const { return end.empty() || key < end; }
   bool covers(const Interval& other) const {

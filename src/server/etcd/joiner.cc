@@ -46,7 +46,7 @@ bool Joiner<Step>::takes(const Step& step) {
 
 template <typename Step>
 void Joiner<Step>::ask(const Step& step, const Terms& terms, Done done) {
-  if (terms.rules != terms_.rules || terms.is_serializable != terms_.is_serializable) send();
+  if (terms.rules != terms_.rules || terms.freshness != terms_.freshness) send();
   if (steps_.empty()) terms_ = terms, loop_.post(lifetime_.guard([this] { send(); }));
   // The transport ends each call at its own deadline.
   terms_.deadline = std::max(terms_.deadline, terms.deadline);

@@ -5,6 +5,7 @@
 #include <boost/beast/http.hpp>
 #include <deque>
 
+#include "base/text.h"
 #include "server/etcd/json.h"
 #include "server/etcd/methods.h"
 #include "server/etcd/pages.h"
@@ -46,12 +47,18 @@ const Method* find_route(std::string_view path) {
   return nullptr;
 }
 
+// Returns the value of a header Host without its port.
+std::string host_in(std::string_view header) {
+  const bool is_ipv6 = header.starts_with('[');
+  return lower(is_ipv6 ? header.substr(1, header.find(']') - 1) : header.substr(0, header.find(':')));
+}
+
 class HttpConnection final : public JsonConnection,
                              public env::StreamHandler,
                              public std::enable_shared_from_this<HttpConnection> {
  public:
-  HttpConnection(Context& context, std::unique_ptr<env::Stream> stream, bool has_api, std::function<void()> on_closed)
-      : context_(context), stream_(std::move(stream)), has_api_(has_api), on_closed_(std::move(on_closed)) {}
+  HttpConnection(Context& context, std::unique_ptr<env::Stream> stream, JsonPort port, std::function<void()> on_closed)
+      : context_(context), stream_(std::move(stream)), port_(port), on_closed_(std::move(on_closed)) {}
 
   void start() {
     await_request(kJsonRequestTime);
@@ -147,7 +154,10 @@ class HttpConnection final : public JsonConnection,
     keeps_alive_ = request.keep_alive() && has_chunks_;
     const std::string_view target(request.target().data(), request.target().size());
     const std::string_view path = target.substr(0, target.find('?'));
-    const Method* const method = has_api_ ? find_route(path) : nullptr;
+    const std::string host = host_in(std::string(request[beast::field::host]));
+    if (port_.checks_hosts && !std::ranges::contains(context_.options.tuning.hosts, host))
+      return send({421, "text/plain", "The host of this request is not among those of --etcd-door-hosts.\n"});
+    const Method* const method = port_.has_api ? find_route(path) : nullptr;
     if (request.method() != (method != nullptr ? beast::verb::post : beast::verb::get) &&
         (method != nullptr || !path.starts_with("/v3")))
       return keeps_alive_ = false,
@@ -217,7 +227,7 @@ class HttpConnection final : public JsonConnection,
 
   Context& context_;
   std::unique_ptr<env::Stream> stream_;  // null once it is closed
-  const bool has_api_;
+  const JsonPort port_;
   std::function<void()> on_closed_;
   ByteShare share_{context_.options.waiting_bytes};
   env::ScopedTimer timer_{context_.loop};
@@ -252,7 +262,7 @@ class HttpConnection::JsonExchange final : public Exchange, public std::enable_s
   }
 
   bool is_open() const override { return !end_ && open_connection() != nullptr; }
-  void begin_message(size_t size) override {
+  void begin(size_t size) override {
     if (size > kJsonMessageBytesMax)
       return fail(Error{rpc::Code::kResourceExhausted, "the response has over 256 MiB; use a limit, or gRPC"});
     if (size > ByteShare::kSmallBytes && share_.is_budget_exceeded()) return fail(errors::kTooManyAnswers);
@@ -373,14 +383,16 @@ void HttpConnection::call(const Method& method, beast::request<beast::string_bod
                                                                         : request[beast::field::authorization]));
   caller.set_address(stream_->peer_address());
   count_bytes();
-  std::make_shared<JsonExchange>(std::move(caller), shared_from_this(), method)->start(std::move(request.body()));
+  const auto exchange = std::make_shared<JsonExchange>(std::move(caller), shared_from_this(), method);
+  count_call(context_, *exchange, method);
+  exchange->start(std::move(request.body()));
 }
 
 }  // namespace
 
 std::shared_ptr<JsonConnection> JsonConnection::start(Context& context, std::unique_ptr<env::Stream> stream,
-                                                      bool has_api, std::function<void()> on_closed) {
-  const auto connection = std::make_shared<HttpConnection>(context, std::move(stream), has_api, std::move(on_closed));
+                                                      JsonPort port, std::function<void()> on_closed) {
+  const auto connection = std::make_shared<HttpConnection>(context, std::move(stream), port, std::move(on_closed));
   connection->start();
   return connection;
 }

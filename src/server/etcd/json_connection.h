@@ -9,10 +9,15 @@
 
 namespace flux::server::etcd {
 
+struct JsonPort {
+  bool has_api = false;  // besides the pages
+  bool checks_hosts = false;
+};
+
 class JsonConnection {
  public:
-  // The caller keeps the connection until `on_closed`. `has_api`: false for a port that serves only the pages.
-  static std::shared_ptr<JsonConnection> start(Context& context, std::unique_ptr<env::Stream> stream, bool has_api,
+  // The caller keeps the connection until `on_closed`.
+  static std::shared_ptr<JsonConnection> start(Context& context, std::unique_ptr<env::Stream> stream, JsonPort port,
                                                std::function<void()> on_closed);
   virtual ~JsonConnection() = default;
   // Closes it at once, and calls nobody.

@@ -1,6 +1,8 @@
 // The service KV. A put and a deletion are transactions of one step.
+#include "server/etcd/keeper.h"
 #include "server/etcd/methods.h"
 #include "server/etcd/response.h"
+#include "server/etcd/space.h"
 #include "server/etcd/txn_form.h"
 #include "server/etcd/wire.h"
 
@@ -91,7 +93,7 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
  private:
   void send(const store::Txn& txn) {
     const uint16_t number = txn.number();
-    if (number == store::Txn::kPutting && !call_->check_room()) return void(call_->context().facts.lacks_space = true);
+    if (number == store::Txn::kPutting && !call_->check_room()) return;
     if (const std::string_view range = number != store::Txn::kReading ? deleted_range(txn) : ""; !range.empty()) {
       call_->audit(range == kAllKeys ? line_for_each("etcd del") : counted_line("etcd del"),
                    std::string(range) + (is_plain_ ? "" : ", if a transaction took that branch,"));
@@ -109,8 +111,7 @@ class TxnCall final : public std::enable_shared_from_this<TxnCall> {
 
   void take(uint16_t number, const Outcome& outcome, store::Txn::Answer& results) {
     Facts& facts = call_->context().facts;
-    const bool lacks_space = outcome.error == ErrorCode::kOutOfMemory || outcome.error == ErrorCode::kNoSpace;
-    if (number == store::Txn::kPutting && facts.lacks_space != lacks_space) facts.lacks_space = lacks_space;
+    if (number == store::Txn::kPutting) note_put(call_->context(), outcome);
     if (!outcome.ok()) return call_->fail(outcome.status);
     if (number != store::Txn::kReading) call_->exchange()->note_written(), facts.bytes = outcome.head.bytes;
     results_ = std::move(results);
@@ -211,20 +212,33 @@ void handle_delete_range(const CallPtr& call) {
 }
 
 void answer_when_freed(const CallPtr& call, const store::Head& head) {
+  call->context().facts.bytes = head.bytes;
   if (!head.has_history_to_free() || !call->exchange()->is_open()) return call->answer();
   call->context().link.ask(store::Tick(), {}, [call](const Outcome& outcome, store::Nothing&) {
     outcome.ok() ? answer_when_freed(call, outcome.head) : call->fail(errors::kTimedOut);
   });
 }
 
+void free_after_readers(const CallPtr& call, int64_t revision) {
+  Context& context = call->context();
+  context.loop.call_after(Keeper::kTimeToHold, context.lifetime.guard([call, revision] {
+    call->context().link.ask(store::Free{revision}, {}, [call](const Outcome& outcome, store::Nothing&) {
+      outcome.ok() ? answer_when_freed(call, outcome.head) : call->fail(errors::kTimedOut);
+    });
+  }));
+}
+
 void handle_compact(const CallPtr& call) {
   etcdpb::CompactionRequest request;
   if (!call->parse(request)) return;
   // The operator of a full store compacts it to get space, and should not wait a minute for that.
-  const bool frees_now = request.physical() || call->context().facts.lacks_space;
-  call->ask(store::Compact{request.revision(), frees_now}, [call, frees_now](store::Nothing&) {
-    frees_now ? answer_when_freed(call, call->newest().head) : call->answer();
-  });
+  const bool frees = request.physical() || call->context().is_full();
+  const bool has_holds = call->context().services.admin->cluster_version() >= kVersion4;
+  call->ask(store::Compact{request.revision(), frees && !has_holds},
+            [=, revision = request.revision()](store::Nothing&) {
+              if (!frees) return call->answer();
+              has_holds ? free_after_readers(call, revision) : answer_when_freed(call, call->newest().head);
+            });
 }
 
 }  // namespace

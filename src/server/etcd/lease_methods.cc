@@ -6,8 +6,6 @@
 namespace flux::server::etcd {
 namespace {
 
-constexpr int64_t kLeaseSecondsMin = 2;
-
 void handle_grant(const CallPtr& call) {
   etcdpb::LeaseGrantRequest request;
   if (!call->parse(request)) return;
@@ -71,17 +69,24 @@ void handle_time_to_live(const CallPtr& call) {
   tell_time_to_live(call, {}, read);
 }
 
-void add_leases(const CallPtr& call, etcdpb::LeaseLeasesResponse response,
-                const std::vector<store::LeaseInfo>& leases) {
-  if (leases.empty()) return call->answer(response);
-  for (const store::LeaseInfo& lease : leases) response.add_leases()->set_id(lease.id);
-  call->ask_more(store::ReadLeases{leases.back().id}, [call, response = std::move(response)](const auto& next) mutable {
-    add_leases(call, std::move(response), next);
-  });
+using Leases = std::vector<store::LeaseInfo>;
+
+// The lease that ends first comes first, as at etcd.
+void add_leases(const CallPtr& call, Leases all, const Leases& next) {
+  if (!next.empty()) {
+    all.insert(all.end(), next.begin(), next.end());
+    return call->ask_more(store::ReadLeases{next.back().id}, [call, all = std::move(all)](const Leases& more) mutable {
+      add_leases(call, std::move(all), more);
+    });
+  }
+  std::ranges::stable_sort(all, {}, &store::LeaseInfo::due);
+  etcdpb::LeaseLeasesResponse response;
+  for (const store::LeaseInfo& lease : all) response.add_leases()->set_id(lease.id);
+  call->answer(response);
 }
 
 void handle_leases(const CallPtr& call) {
-  call->ask(store::ReadLeases(), [call](const auto& leases) { add_leases(call, {}, leases); });
+  call->ask(store::ReadLeases(), [call](const Leases& leases) { add_leases(call, {}, leases); });
 }
 
 // The renewals that arrive during one command share the next.
@@ -91,6 +96,7 @@ class KeepAliveStream final : public std::enable_shared_from_this<KeepAliveStrea
 
   void on_message(std::string_view message) {
     constexpr size_t kWaitingMax = 1'000'000;
+    exchange_->count_received(message.size());
     etcdpb::LeaseRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size())))
       return exchange_->finish(errors::kMalformed);

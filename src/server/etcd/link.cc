@@ -1,5 +1,6 @@
 #include "server/etcd/link.h"
 
+#include "api/errors.h"
 #include "api/limits.h"
 #include "base/probe.h"
 #include "types/await.h"
@@ -9,10 +10,18 @@ namespace {
 
 constexpr Micros kRetryPause = Millis(25);
 constexpr Micros kRetryPatience = Millis(5'000);
+// A read that may be older waits so long for a quorum, and as long again for this node's replica.
+constexpr Micros kFreshnessPatience = Millis(1'500);
 constexpr size_t kRetryingBytesMax = 256_MiB;
 constexpr size_t kPendingOverheadBytes = 1_KiB;
 
 }  // namespace
+
+GroupId Link::group() const {
+  const std::optional<api::KeyspaceRef> found = keyspace();
+  const std::vector<GroupId> groups = found ? services_.admin->groups_of(*found) : std::vector<GroupId>();
+  return groups.empty() ? kNoGroup : groups.front();
+}
 
 void Link::send(store::Encoded command, const Terms& terms, Done done) {
   const MonoTime until = std::min(terms.deadline, services_.loop->now() + kRetryPatience);
@@ -45,25 +54,48 @@ void Link::attempt(PendingPtr pending) {
                         : Status(ErrorCode::kNotFound, "the store does not exist yet; see the node's log"));
   }
   const store::Encoded& command = pending->command;
-  const store::Route route{
-      .keyspace = *found,
-      .consistency = pending->terms.is_serializable ? api::Consistency::kStale : api::Consistency::kLinearizable,
-      .deadline = pending->terms.deadline};
+  Freshness& freshness = pending->terms.freshness;
+  if (command.writes()) freshness = Freshness::kLinearizable, ++facts_.pending_writes;
+  // A replica that has started without a quorum does not know what is committed, and would pass off a much older state.
+  if (freshness == Freshness::kBest && facts_.terms_seen == 0) freshness = Freshness::kLinearizable;
+  const std::optional<api::Position> shown =
+      freshness == Freshness::kShown ? facts_.shown.of(found->id, services_.admin->timeline()) : std::nullopt;
+  if (freshness != Freshness::kLinearizable && (!facts_.has_leader || (freshness == Freshness::kShown && !shown)))
+    freshness = Freshness::kAny;
+  store::Route route{.keyspace = *found, .deadline = pending->terms.deadline};
+  if (freshness == Freshness::kAny) route.consistency = api::Consistency::kStale;
+  if (freshness == Freshness::kShown) route.consistency = api::Consistency::kSession, route.after = {&*shown, 1};
+  if (freshness == Freshness::kBest || freshness == Freshness::kShown)
+    route.deadline = std::min(route.deadline, services_.loop->now() + kFreshnessPatience);
+  const bool is_linearizable = route.consistency == api::Consistency::kLinearizable;
   store::send(*services_.kv, command, route,
-              lifetime_.guard([this, id = found->id, pending = std::move(pending)](
+              lifetime_.guard([this, id = found->id, is_linearizable, pending = std::move(pending)](
                                   const Result<std::string_view>& answer, const api::Position& position) mutable {
-                const Result<store::Reply> reply = answer.ok() ? store::read_reply(*answer) : answer.status();
-                if (reply.ok()) return take(std::move(pending), *reply, {.position = position, .keyspace = id});
-                // A group may reach the cluster's version after the keyspace has come.
-                const ErrorCode code = reply.status().code();
-                const bool may_pass = code == ErrorCode::kOverloaded || code == ErrorCode::kPrecondition;
-                may_pass ? retry(std::move(pending), reply.status()) : fail(*pending, reply.status());
+                on_answer(std::move(pending), answer,
+                          {.position = position, .keyspace = id, .is_linearizable = is_linearizable});
               }));
+}
+
+void Link::on_answer(PendingPtr pending, const Result<std::string_view>& answer, Outcome outcome) {
+  if (pending->command.writes()) --facts_.pending_writes;
+  const Result<store::Reply> reply = answer.ok() ? store::read_reply(*answer) : answer.status();
+  if (reply.ok()) return take(std::move(pending), *reply, std::move(outcome));
+  // A group may reach the cluster's version after the keyspace has come.
+  const ErrorCode code = reply.status().code();
+  if (code == ErrorCode::kOverloaded || code == ErrorCode::kPrecondition)
+    return retry(std::move(pending), reply.status());
+  if (pending->command.writes() && api::is_outage(code)) ++facts_.failed_writes;
+  Freshness& freshness = pending->terms.freshness;
+  if (!api::is_outage(code) || freshness == Freshness::kLinearizable || freshness == Freshness::kAny)
+    return fail(*pending, reply.status());
+  freshness = freshness == Freshness::kBest ? Freshness::kShown : Freshness::kAny;
+  attempt(std::move(pending));
 }
 
 void Link::take(PendingPtr pending, const store::Reply& reply, Outcome outcome) {
   const uint64_t timeline = outcome.position.timeline;
   if (!reply.head.must_jump(timeline)) {
+    facts_.shown.raise(outcome.keyspace, outcome.position);
     outcome.refusal = reply.refusal, outcome.head = reply.head, outcome.status = status_of(reply.refusal);
     return pending->done(outcome, reply.body);
   }

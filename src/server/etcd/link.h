@@ -4,15 +4,24 @@
 
 #include "base/lifetime.h"
 #include "server/etcd/errors.h"
+#include "server/etcd/facts.h"
 #include "server/etcd/options.h"
 #include "server/loop_services.h"
 #include "types/etcd/sending.h"
 
 namespace flux::server::etcd {
 
+// Without a quorum, all but the first take what the nearest replica has.
+enum class Freshness : uint8_t {
+  kLinearizable,
+  kBest,   // linearizable
+  kShown,  // no older than any answer of this door, as a serializable read of etcd is
+  kAny,
+};
+
 struct Terms {
   std::optional<uint64_t> rules = {};  // see store::Stamp
-  bool is_serializable = false;
+  Freshness freshness = Freshness::kLinearizable;
   MonoTime deadline = MonoTime::infinite();
 };
 
@@ -23,6 +32,7 @@ struct Outcome {
   store::Head head = {};
   api::Position position = {};
   KeyspaceId keyspace = {};
+  bool is_linearizable = true;
   bool ok() const { return is_ok(status); }
 };
 
@@ -30,10 +40,14 @@ struct Outcome {
 class Link {
  public:
   // The references must outlive the link.
-  Link(const LoopServices& services, const DoorOptions& options) : services_(services), options_(options) {}
+  Link(const LoopServices& services, const DoorOptions& options, Facts& facts)
+      : services_(services), options_(options), facts_(facts) {}
 
   // nullopt: it does not exist, as far as this node knows.
   std::optional<api::KeyspaceRef> keyspace() const { return services_.admin->reserved_keyspace(options_.keyspace); }
+
+  // kNoGroup: likewise.
+  GroupId group() const;
 
   // Calls done(const Outcome&, Request::Answer&).
   template <typename Request>
@@ -63,12 +77,14 @@ class Link {
 
   void send(store::Encoded command, const Terms& terms, Done done);
   void attempt(PendingPtr pending);
+  void on_answer(PendingPtr pending, const Result<std::string_view>& answer, Outcome outcome);
   void retry(PendingPtr pending, const Status& why);
   void take(PendingPtr pending, const store::Reply& reply, Outcome outcome);
   static void fail(Pending& pending, const Status& why);
 
   const LoopServices& services_;
   const DoorOptions& options_;
+  Facts& facts_;
   const uint64_t ticket_ = options_.entropy();
   size_t retrying_bytes_ = 0;
   Lifetime lifetime_;

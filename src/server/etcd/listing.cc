@@ -83,6 +83,7 @@ void Listing::read(std::string_view from) {
                              .limit = needs_all_keys(request_) || missing == 0 ? UINT64_MAX : missing,
                              .values = is_early || needs_all_values(request_),
                              .counts = !counted_at_};
+  call_->pin(before_);
   // Only the request under way keeps the listing and its callback alive.
   call_->ask_more(read, [self = shared_from_this(), done = std::move(done_)](store::KeyPage& page) mutable {
     self->done_ = std::move(done);
@@ -121,6 +122,7 @@ void Listing::sort() {
 
 void Listing::correct_count(store::Moment from) {
   FLUX_PROBE("a list of the past corrects the present count");
+  call_->pin(before_);
   call_->ask_more(store::ReadEvents{range_of(request_), from, *counted_at_, false},
                   [self = shared_from_this(), done = std::move(done_)](store::EventPage& page) mutable {
                     self->done_ = std::move(done);
@@ -138,6 +140,7 @@ void Listing::finish() {
     if (request_.keys_only()) item.state.size = 0;
     if (item.state.size == 0) item.value.emplace();
   }
+  if (!std::ranges::all_of(items_, [](const Item& item) { return item.value.has_value(); })) call_->pin(before_);
   std::exchange(done_, nullptr)();
 }
 

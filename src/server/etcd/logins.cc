@@ -8,20 +8,38 @@ void Logins::check_keyspace() {
   rights_.clear();
 }
 
-const Rights* Logins::identify(const Caller& caller, WallMillis now, rpc::CallStatus& why) {
-  constexpr size_t kRecentUsersMax = 1'024;
+std::string Logins::make_token(const std::string& user) const {
+  return rules_.make_token(
+      {user, loop_.wall_now() + static_cast<uint64_t>(options_.tuning.token_lifetime / Millis(1))});
+}
+
+std::optional<std::string> Logins::use_token(std::string_view text) {
+  std::optional<Token> token = rules_.read_token(text);
+  if (!token) return std::nullopt;
+  const WallMillis now = loop_.wall_now();
+  const auto lifetime = std::chrono::duration_cast<Millis>(options_.tuning.token_lifetime);
+  const bool holds =
+      options_.tuning.renews_tokens ? tokens_.use(text, token->until, now, lifetime) : now <= token->until;
+  return holds ? std::optional(std::move(token->user)) : std::nullopt;
+}
+
+const Rights* Logins::identify(const Caller& caller, rpc::CallStatus& why) {
   if (!rules_.is_enabled && (options_.trusts_network || !caller.is_remote)) return &root_;
   if (!rules_.is_enabled) {
     why = Error{rpc::Code::kPermissionDenied,
                 "clients at other machines need a certificate (--etcd-door-ca) or a login ('etcdctl auth enable')"};
     return nullptr;
   }
-  const std::optional<std::string> user =
-      caller.token.empty() ? caller.certified_name : rules_.user_of_token(caller.token, now);
+  const std::optional<std::string> user = caller.token.empty() ? caller.certified_name : use_token(caller.token);
   if (!user || user->empty()) return why = user ? errors::kNoUserName : errors::kInvalidToken, nullptr;
-  if (const auto known = rights_.find(*user); known != rights_.end()) return &known->second;
+  return rights_of(*user);
+}
+
+const Rights* Logins::rights_of(const std::string& user) {
+  constexpr size_t kRecentUsersMax = 1'024;
+  if (const auto known = rights_.find(user); known != rights_.end()) return &known->second;
   if (rights_.size() == kRecentUsersMax) rights_.clear();
-  return &rights_.emplace(*user, Rights::of_user(rules_, *user)).first->second;
+  return &rights_.emplace(user, Rights::of_user(rules_, user)).first->second;
 }
 
 void Logins::refresh(Refreshed done) {
@@ -29,8 +47,9 @@ void Logins::refresh(Refreshed done) {
   if (!is_reading_) read();
 }
 
-void Logins::catch_up(Refreshed done) {
-  link_.ask(store::ReadRules(), {.is_serializable = true},
+void Logins::catch_up(Freshness freshness, Refreshed done) {
+  if (freshness == Freshness::kLinearizable) return refresh(std::move(done));
+  link_.ask(store::ReadRules(), {.freshness = freshness},
             [this, done = std::move(done)](const Outcome& outcome, std::string& stored) mutable {
               // Older rules would never pass as those of a command, but watchers would be judged by them.
               is_behind(outcome) ? refresh(std::move(done)) : done(take(outcome, stored));

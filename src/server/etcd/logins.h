@@ -11,7 +11,8 @@ namespace flux::server::etcd {
 class Logins {
  public:
   // The references must outlive this object.
-  Logins(env::Loop& loop, Link& link, const DoorOptions& options) : loop_(loop), link_(link), options_(options) {}
+  Logins(env::Loop& loop, Link& link, const DoorOptions& options, TokenUses& tokens)
+      : loop_(loop), link_(link), options_(options), tokens_(tokens) {}
 
   // Valid until the loop's next task.
   const Rules& rules() const { return rules_; }
@@ -20,18 +21,23 @@ class Logins {
   void check_keyspace();
 
   // Returns null with `why`. The rights are valid until the next call.
-  const Rights* identify(const Caller& caller, rpc::CallStatus& why) { return identify(caller, loop_.wall_now(), why); }
-  // The same, but the end of a token's time does not count.
-  const Rights* identify_again(const Caller& caller, rpc::CallStatus& why) { return identify(caller, {}, why); }
+  const Rights* identify(const Caller& caller, rpc::CallStatus& why);
+  // For a stream that has begun as `user`, and outlasts its token. Empty: logins were off then.
+  const Rights* identify_again(const Caller& caller, const std::string& user, rpc::CallStatus& why) {
+    return rules_.is_enabled && !user.empty() ? rights_of(user) : identify(caller, why);
+  }
+  // REQUIRES: there is such a user.
+  std::string make_token(const std::string& user) const;
 
   // Calls `done` when the copy has all changes before this call.
   using Refreshed = absl::AnyInvocable<void(const rpc::CallStatus&)>;
   void refresh(Refreshed done);
-  // The same for the changes that the nearest replica has, which needs no quorum.
-  void catch_up(Refreshed done);
+  // The same for the changes that a read with this freshness sees.
+  void catch_up(Freshness freshness, Refreshed done);
 
  private:
-  const Rights* identify(const Caller& caller, WallMillis now, rpc::CallStatus& why);
+  std::optional<std::string> use_token(std::string_view text);
+  const Rights* rights_of(const std::string& user);
   void read();
   // Whether the answer has older rules than the copy.
   bool is_behind(const Outcome& outcome) const;
@@ -40,6 +46,7 @@ class Logins {
   env::Loop& loop_;
   Link& link_;
   const DoorOptions& options_;
+  TokenUses& tokens_;
   const Rights root_ = Rights::of_root();
   Rules rules_;
   uint64_t revision_ = 0;

@@ -22,6 +22,8 @@ Method method(std::string_view path, std::string_view route, const Policy& polic
   return {path, route, policy, &Request::default_instance(), &Response::default_instance(), nullptr, receive, true};
 }
 
+inline Method reading(Freshness freshness, Method method) { return method.freshness = freshness, method; }
+
 // Passes the messages of a client to a handler with on_message() and on_end(), as long as that lives.
 template <typename Handler>
 class WeakReceiver final : public rpc::Receiver {
@@ -43,10 +45,14 @@ Methods kv_methods();
 Methods lease_methods();
 Methods lock_methods();
 Methods maintenance_methods();
+Methods member_methods();
 Methods watch_methods();
 
 std::span<const Method> all_methods();
 // REQUIRES: there is such a method.
 const Method& method_at(std::string_view path);
+
+// Lets the metrics count the call of a client.
+void count_call(const Context& context, Exchange& exchange, const Method& method);
 
 }  // namespace flux::server::etcd

@@ -1,51 +1,159 @@
 #include "server/etcd/pages.h"
 
+#include <absl/strings/str_split.h>
 #include <fmt/core.h>
+
+#include <boost/json.hpp>
+
+#include "api/errors.h"
+#include "api/upkeep.h"
+#include "server/etcd/metrics.h"
+#include "server/etcd/space.h"
 
 namespace flux::server::etcd {
 namespace {
 
-constexpr std::string_view kPlainText = "text/plain; charset=utf-8";
+using Done = absl::AnyInvocable<void(Page)>;
+using Words = std::vector<std::string>;
 
-// With etcd's names, for its dashboards and alerts. The node's own metrics are at its HTTP door.
-std::string metrics_of(const Context& context) {
-  const Facts& facts = context.facts;
-  const bool has_leader = facts.has_leader && context.link.keyspace();
-  std::string text;
-  const auto add = [&](std::string_view name, std::string_view help, auto value) {
-    text += fmt::format("# HELP {0} {1}\n# TYPE {0} gauge\n{0} {2}\n", name, help, value);
-  };
-  add("etcd_server_has_leader", "1 while the group of the store has a leader.", has_leader ? 1 : 0);
-  add("etcd_mvcc_db_total_size_in_bytes", "Size of the keys and their history.", facts.bytes.load());
-  add("etcd_mvcc_db_total_size_in_use_in_bytes", "The same.", facts.bytes.load());
-  add("etcd_debugging_mvcc_keys_total", "Keys in the store.", facts.keys.load());
-  add("etcd_debugging_mvcc_current_revision", "Revision of the store.", facts.revision.load());
-  add("etcd_debugging_mvcc_compact_revision", "Revision of the last compaction.", facts.compacted.load());
-  add("etcd_debugging_mvcc_watcher_total", "Watchers at this node.", facts.watchers.load());
-  return text;
+constexpr std::string_view kPlainText = "text/plain; charset=utf-8";
+constexpr Micros kHealthPatience = Millis(2'000);
+
+void read_head(Context& context, bool is_local, absl::AnyInvocable<void(const Outcome&)> done) {
+  const Terms terms{.freshness = is_local ? Freshness::kAny : Freshness::kLinearizable,
+                    .deadline = context.loop.now() + kHealthPatience};
+  context.link.ask(store::ReadHead(), terms,
+                   [&context, is_local, done = std::move(done)](const Outcome& outcome, store::Nothing&) mutable {
+                     if (outcome.ok() && !is_local) context.facts.bytes = outcome.head.bytes;
+                     done(outcome);
+                   });
+}
+
+// --- /health
+
+Page health_page(const std::string& reason) {
+  const boost::json::object body{{"health", reason.empty() ? "true" : "false"}, {"reason", reason}};
+  return {.status = reason.empty() ? 200 : 503, .body = serialize(body)};
+}
+
+void get_health(Context& context, const Words& query, Done done) {
+  const bool is_local = std::ranges::contains(query, "serializable=true");
+  const bool minds_space = !std::ranges::contains(query, "exclude=NOSPACE");
+  read_head(context, is_local, [=, &context, done = std::move(done)](const Outcome& outcome) mutable {
+    if (!outcome.ok()) {
+      const bool lacks_leader = !is_local && api::is_outage(outcome.error);
+      return done(health_page(lacks_leader ? "RAFT NO LEADER" : "RANGE ERROR:" + outcome.status.message));
+    }
+    env::Task answer = [=, &context, done = std::move(done)]() mutable {
+      done(health_page(minds_space && context.is_full() ? "ALARM NOSPACE" : ""));
+    };
+    minds_space && !is_local ? look_for_space(context, std::move(answer)) : answer();
+  });
+}
+
+// --- /livez and /readyz
+
+// Gets what is wrong, or nothing.
+using Checked = absl::AnyInvocable<void(const std::string&)>;
+struct Check {
+  std::string_view name;
+  void (*run)(Context& context, Checked done);
+};
+
+template <bool is_local>
+void check_read(Context& context, Checked done) {
+  read_head(context, is_local,
+            [done = std::move(done)](const Outcome& outcome) mutable { done(outcome.status.message); });
+}
+
+// A restart would help no node that waits for its store, or whose store is being imported.
+void check_runs(Context&, Checked done) { done({}); }
+
+template <std::string (*judge)(const api::NodeStatus&, GroupId)>
+void check_node(Context& context, Checked done) {
+  context.services.admin->status(
+      context.lifetime.guard([&context, done = std::move(done)](const api::NodeStatus& node) mutable {
+        done(judge(node, context.link.group()));
+      }));
+}
+
+std::string judge_replicas(const api::NodeStatus& node, GroupId group) {
+  if (node.upkeep == nullptr) return {};
+  const auto scrub = node.upkeep->scrubs.find(group);
+  const bool differs = scrub != node.upkeep->scrubs.end() && scrub->second.wrong.contains(node.node_id);
+  return differs ? "alarm activated: CORRUPT" : "";
+}
+
+std::string judge_role(const api::NodeStatus& node, GroupId) {
+  return node.topology == nullptr || node.topology->votes(node.node_id) ? "" : "not supported for learner";
+}
+
+constexpr Check kLiveChecks[] = {{"serializable_read", check_runs}};
+constexpr Check kReadyChecks[] = {{"data_corruption", check_node<judge_replicas>},
+                                  {"serializable_read", check_read<true>},
+                                  {"linearizable_read", check_read<false>},
+                                  {"non_learner", check_node<judge_role>}};
+
+struct CheckRun {
+  std::deque<Check> checks;
+  bool is_verbose = false;
+  bool has_failed = false;
+  std::string lines = {};
+  Done done;
+};
+
+void run_checks(Context& context, std::unique_ptr<CheckRun> run) {
+  if (run->checks.empty()) {
+    if (run->has_failed) return run->done({503, kPlainText, run->lines + "\n"});
+    return run->done({200, kPlainText, (run->is_verbose ? run->lines : "") + "ok\n"});
+  }
+  const Check check = run->checks.front();
+  run->checks.pop_front();
+  check.run(context, [&context, check, run = std::move(run)](const std::string& problem) mutable {
+    run->lines += problem.empty() ? fmt::format("[+]{} ok\n", check.name)
+                                  : fmt::format("[-]{} failed: {}\n", check.name, problem);
+    run->has_failed = run->has_failed || !problem.empty();
+    run_checks(context, std::move(run));
+  });
+}
+
+Page not_found() { return {404, kPlainText, "404 page not found\n"}; }
+
+// `rest`: empty, or a slash and the name of one check.
+void get_checks(Context& context, std::span<const Check> all, std::string_view rest, const Words& query, Done done) {
+  std::deque<Check> checks;
+  for (const Check& each : all) {
+    const bool is_excluded = std::ranges::contains(query, fmt::format("exclude={}", each.name)) ||
+                             (std::ranges::contains(query, "serializable=true") && each.name != "serializable_read");
+    if (rest.empty() ? !is_excluded : rest == fmt::format("/{}", each.name)) checks.push_back(each);
+  }
+  if (checks.empty() && !rest.empty()) return done(not_found());
+  const bool is_verbose = std::ranges::any_of(
+      query, [](const std::string& each) { return each == "verbose" || each.starts_with("verbose="); });
+  run_checks(context, std::make_unique<CheckRun>(
+                          CheckRun{.checks = std::move(checks), .is_verbose = is_verbose, .done = std::move(done)}));
 }
 
 }  // namespace
 
-void get_page(Context& context, std::string_view path, std::string_view query, absl::AnyInvocable<void(Page)> done) {
-  constexpr Micros kHealthPatience = Millis(2'000);
-  if (path == "/metrics") return done({.type = kPlainText, .body = metrics_of(context)});
-  if (path == "/livez") return done({.type = kPlainText, .body = "ok\n"});
-  if (path == "/version") {
-    const std::string& version = context.options.tuning.version;
-    return done({.body = fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}.0"}})", version,
-                                     version.substr(0, version.rfind('.')))});
+void get_page(Context& context, std::string_view path, std::string_view query, Done done) {
+  constexpr std::string_view kLive = "/livez", kReady = "/readyz";
+  const Words words = absl::StrSplit(std::string(query), absl::ByAnyChar("?&"));
+  if (path == "/health") return get_health(context, words, std::move(done));
+  if (path.starts_with(kLive))
+    return get_checks(context, kLiveChecks, path.substr(kLive.size()), words, std::move(done));
+  if (path.starts_with(kReady))
+    return get_checks(context, kReadyChecks, path.substr(kReady.size()), words, std::move(done));
+  if (path == "/metrics") {
+    return context.services.admin->status(
+        context.lifetime.guard([&context, done = std::move(done)](const api::NodeStatus& node) mutable {
+          done({.type = kPlainText, .body = metrics_of(context, node)});
+        }));
   }
-  if (path != "/health" && path != "/readyz") return done({404, kPlainText, "404 page not found\n"});
-  const Terms terms{.is_serializable = query.find("serializable=true") != std::string_view::npos,
-                    .deadline = context.loop.now() + kHealthPatience};
-  context.link.ask(
-      store::ReadHead(), terms,
-      [is_json = path == "/health", done = std::move(done)](const Outcome& outcome, store::Nothing&) mutable {
-        const int status = outcome.ok() ? 200 : 503;
-        if (is_json) return done({.status = status, .body = fmt::format(R"({{"health":"{}"}})", outcome.ok())});
-        done({status, kPlainText, outcome.ok() ? "ok\n" : outcome.status.message + "\n"});
-      });
+  if (path != "/version") return done(not_found());
+  const std::string& version = context.options.tuning.version;
+  done({.body = fmt::format(R"({{"etcdserver":"{}","etcdcluster":"{}.0"}})", version,
+                            version.substr(0, version.rfind('.')))});
 }
 
 }  // namespace flux::server::etcd

@@ -18,7 +18,7 @@ class OneReplica final : public api::KvService {
  public:
   explicit OneReplica(env::Loop& loop) : loop_(loop) {
     FLUX_CHECK(machine_.load().ok());
-    const std::string upgrade = kv::encode(kv::SetVersion{kVersion3});
+    const std::string upgrade = kv::encode(kv::SetVersion{kVersion4});
     const api::Command command = api::ShardChange{.bytes = upgrade};
     apply({.commands = {&command, 1}});
   }
@@ -68,7 +68,7 @@ class RunsAtOnce final : public env::Executor {
 };
 
 void give_to_store(std::string_view bytes, api::KvService& kv) {
-  constexpr int kCommands = store::Puts::kNumber - store::ReadHead::kNumber + 1;
+  constexpr int kCommands = store::Free::kNumber - store::ReadHead::kNumber + 1;
   for (Decoder in(bytes); in.remaining() > 0;) {
     const auto number = static_cast<uint16_t>(store::ReadHead::kNumber + in.u8() % kCommands);
     const store::Encoded command{number, std::string(in.bytes())};
@@ -88,9 +88,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   server::testing::FakeAdmin admin(loop);
   OneReplica replica(loop);
   RunsAtOnce hashing;
-  const auto door = server::etcd::Door::open(network, {{.loop = &loop, .kv = &replica, .admin = &admin}},
-                                             {.keyspace = "default", .hashing = &hashing})
-                        .value();
+  const auto door = server::etcd::Door::open({{.loop = &loop, .kv = &replica, .admin = &admin}},
+                                             {.keyspace = "default", .hashing = &hashing});
+  FLUX_CHECK(door->serve(network, {}, false).ok());
   if (data[0] == 'S') {
     give_to_store(bytes, replica);
   } else {

@@ -13,8 +13,6 @@
 namespace flux::server::etcd {
 namespace {
 
-constexpr uint64_t kTokenMillis = 24 * 3'600'000;
-
 std::string signed_token(const Rules& rules, const std::string& user, int64_t until) {
   const std::string claim = absl::StrCat(absl::BytesToHexString(user), ".", until, ".");
   const std::string text = claim + rules.users.at(user).hash;
@@ -36,19 +34,19 @@ std::vector<Interval> joined(std::vector<Interval> intervals) {
 
 }  // namespace
 
-std::string Rules::make_token(const std::string& user, WallMillis now) const {
-  return signed_token(*this, user, static_cast<int64_t>(now.value() + kTokenMillis));
+std::string Rules::make_token(const Token& token) const {
+  return signed_token(*this, token.user, static_cast<int64_t>(token.until.value()));
 }
 
-std::optional<std::string> Rules::user_of_token(std::string_view token, WallMillis now) const {
+std::optional<Token> Rules::read_token(std::string_view token) const {
   const size_t first = token.find('.'), second = token.rfind('.');
   if (first == second || first % 2 != 0 || token.find_first_not_of("0123456789abcdef") != first) return std::nullopt;
   std::string user = absl::HexStringToBytes({token.data(), first});
   const std::optional<int64_t> until = parse_integer(token.substr(first + 1, second - first - 1));
-  if (!until || *until < static_cast<int64_t>(now.value()) || !users.contains(user)) return std::nullopt;
+  if (!until || *until < 0 || !users.contains(user)) return std::nullopt;
   const std::string right = signed_token(*this, user, *until);
   const bool holds = right.size() == token.size() && CRYPTO_memcmp(right.data(), token.data(), right.size()) == 0;
-  return holds ? std::optional(std::move(user)) : std::nullopt;
+  return holds ? std::optional(Token{std::move(user), WallMillis(static_cast<uint64_t>(*until))}) : std::nullopt;
 }
 
 Rights Rights::of_user(const Rules& rules, const std::string& name) {

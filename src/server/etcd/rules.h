@@ -30,6 +30,10 @@ struct User {
   std::set<std::string> roles;
   static void fields(auto& self, auto& io) { io(self.hash, self.roles); }
 };
+struct Token {
+  std::string user;
+  WallMillis until;
+};
 struct Rules {
   bool is_enabled = false;
   std::string secret;  // signs tokens
@@ -37,11 +41,11 @@ struct Rules {
   std::map<std::string, std::vector<Permission>> roles;
   static void fields(auto& self, auto& io) { io(self.is_enabled, self.secret, self.users, self.roles); }
 
-  // A token holds at every node, until its time is over, its user's password changes, or logins are turned off.
+  // A token is signed for every node, until its user's password changes, or logins are turned off.
   // REQUIRES: there is such a user.
-  std::string make_token(const std::string& user, WallMillis now) const;
-  // nullopt: the token does not hold.
-  std::optional<std::string> user_of_token(std::string_view token, WallMillis now) const;
+  std::string make_token(const Token& token) const;
+  // nullopt: its signature is wrong.
+  std::optional<Token> read_token(std::string_view token) const;
 };
 
 class Rights {

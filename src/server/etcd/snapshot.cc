@@ -19,6 +19,7 @@ class SnapshotSender final : public std::enable_shared_from_this<SnapshotSender>
 
   void start(const std::string& rules) {
     const int64_t revision = call_->newest().head.revision;
+    call_->pin(store::Moment::after(revision));
     send(kSnapshotMagic);
     send(Section::kRevision, write_fields(revision));
     send(Section::kRules, rules);
@@ -82,6 +83,7 @@ class SnapshotSender final : public std::enable_shared_from_this<SnapshotSender>
 
 void add_to_hash(const CallPtr& call, uint32_t hash, const store::KeyPage& page) {
   hash = crc32c(page.entries, hash);
+  call->pin(page.before);
   if (page.resume)
     return call->ask_more(page_after(page),
                           [call, hash](const store::KeyPage& next) { add_to_hash(call, hash, next); });

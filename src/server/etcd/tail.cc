@@ -68,13 +68,14 @@ void read_batch(Link& link, const Terms& terms, Interval keys, int64_t from, int
            });
 }
 
-void Tail::add(std::shared_ptr<Listener> listener) {
-  listeners_.push_back(std::move(listener));
+uint64_t Tail::add(std::shared_ptr<Listener> listener) {
+  listeners_.emplace(++last_number_, std::move(listener));
   if (!std::exchange(is_ticking_, true)) timer_.start(kPollInterval, [this] { tick(); });
+  return last_number_;
 }
 
-void Tail::sync(env::Task done) {
-  unread_syncs_.push_back(std::move(done));
+void Tail::sync(bool needs_quorum, env::Task done) {
+  unread_syncs_.push_back({.needs_quorum = needs_quorum, .done = std::move(done)});
   poll();
 }
 
@@ -88,7 +89,7 @@ void Tail::poll() {
   must_read_again_ = is_reading_;
   if (std::exchange(is_reading_, true)) return;
   logins_.check_keyspace();
-  const Terms terms{.rules = logins_.revision()};
+  const Terms terms{.rules = logins_.revision(), .freshness = Freshness::kBest};
   const size_t syncs = unread_syncs_.size();
   if (through_ == 0) {
     return link_.ask(store::ReadHead(), terms,
@@ -100,18 +101,22 @@ void Tail::poll() {
 
 void Tail::on_read(const Outcome& outcome, size_t syncs, BatchPtr batch) {
   if (outcome.refusal == store::Refusal::kOldRules) {
-    return logins_.refresh([this](const rpc::CallStatus& status) {
+    return logins_.catch_up(Freshness::kBest, [this](const rpc::CallStatus& status) {
       is_reading_ = false;
       if (is_ok(status)) poll();
     });
   }
   // The next tick tries again.
-  if (!outcome.ok() && outcome.refusal != store::Refusal::kCompacted) return void(is_reading_ = false);
+  const bool is_behind =
+      !outcome.is_linearizable && outcome.keyspace == newest_.keyspace && outcome.head.revision < through_;
+  if (is_behind || (!outcome.ok() && outcome.refusal != store::Refusal::kCompacted)) return void(is_reading_ = false);
   take(outcome, std::move(batch));
-  for (; syncs > 0; --syncs, unread_syncs_.pop_front())
-    syncs_.push_back({outcome.head.revision, std::move(unread_syncs_.front())});
-  // Listeners may add others.
-  for (size_t i = 0; i < listeners_.size(); ++i) listeners_[i]->on_progress();  // NOLINT(modernize-loop-convert)
+  for (; syncs > 0; --syncs, unread_syncs_.pop_front()) {
+    Sync& first = unread_syncs_.front();
+    first.revision = outcome.head.revision;
+    (first.needs_quorum && !outcome.is_linearizable ? unread_syncs_ : syncs_).push_back(std::move(first));
+  }
+  for (const uint64_t number : std::exchange(woken_, {})) listeners_.at(number)->on_progress();
   for (; !syncs_.empty() && syncs_.front().revision <= through_; syncs_.pop_front()) syncs_.front().done();
   is_reading_ = false;
   if (listeners_.empty()) return;
@@ -123,18 +128,33 @@ void Tail::take(const Outcome& outcome, BatchPtr batch) {
       through_ != 0 && (outcome.keyspace != newest_.keyspace || outcome.head.revision < through_);
   newest_ = outcome;
   if (std::exchange(told_rules_, logins_.revision()) != logins_.revision()) {
-    for (const auto& listener : listeners_) listener->on_rules();
+    for (const auto& [number, listener] : listeners_) listener->on_rules(), woken_.insert(number);
   }
   if (batch == nullptr || is_other_store) {
+    index_.visit_overlapping({}, [this](const WatchIndex::Member& member) { wake(member, through_ + 1); });
     restart_at(outcome.head.revision);
-    for (size_t i = 0; is_other_store && i < listeners_.size(); ++i) listeners_[i]->on_reset();
+    if (!is_other_store) return;
+    for (const auto& [number, listener] : listeners_) listener->on_reset();
     return;
   }
   if (batch->through <= through_) return;
+  wake_for(*batch);
   through_ = batch->through;
   ring_bytes_ += batch->bytes;
   ring_.push_back(std::move(batch));
   for (; ring_.size() > 1 && ring_bytes_ > portion(kRingBytes); ring_.pop_front()) ring_bytes_ -= ring_.front()->bytes;
+}
+
+void Tail::wake(const WatchIndex::Member& member, int64_t from) {
+  listeners_.at(member.stream)->on_events(member.watcher, from);
+  woken_.insert(member.stream);
+}
+
+void Tail::wake_for(const Batch& batch) {
+  const auto wake_one = [&](const WatchIndex::Member& member) { wake(member, batch.from); };
+  if (batch.large) index_.visit_overlapping(*batch.large, wake_one);
+  ++batches_;
+  for (const WireEvent& event : batch.events) index_.visit(event.key, batches_, wake_one);
 }
 
 void Tail::restart_at(int64_t revision) {
@@ -154,14 +174,15 @@ void Tail::await() {
 }
 
 void Tail::tick() {
-  std::erase_if(listeners_, [](const auto& each) { return !each->is_open() && (each->on_closed(), true); });
+  std::erase_if(listeners_,
+                [](const auto& each) { return !each.second->is_open() && (each.second->on_closed(), true); });
   if (listeners_.empty() && !is_reading_) {
     unread_syncs_.clear(), syncs_.clear();
     is_ticking_ = false;
     return restart_at(0);
   }
   timer_.start(kPollInterval, [this] { tick(); });
-  for (size_t i = 0; i < listeners_.size(); ++i) listeners_[i]->on_tick();  // NOLINT(modernize-loop-convert)
+  for (const auto& [number, listener] : listeners_) listener->on_tick();
   if (!listeners_.empty() && !is_reading_) poll();
 }
 

@@ -1,5 +1,6 @@
 // Follows the events of a store for the watchers of one loop, and keeps the newest ones in a ring. A watcher has no
-// queue: it is a revision, and a stream whose watchers have fallen out of the ring reads for itself.
+// queue: it is a revision, and a stream whose watchers have fallen out of the ring reads for itself. Without a quorum,
+// the tail follows the nearest replica.
 #pragma once
 
 #include <deque>
@@ -7,6 +8,7 @@
 
 #include "env/scoped_timer.h"
 #include "server/etcd/logins.h"
+#include "server/etcd/watch_index.h"
 
 namespace flux::server::etcd {
 
@@ -48,6 +50,9 @@ class Tail {
     // After false, the tail calls on_closed() and drops the listener.
     virtual bool is_open() const = 0;
     virtual void on_closed() = 0;
+    // The watcher has no events between those that it was told of before and this revision, but may have some from
+    // there on. on_progress() follows.
+    virtual void on_events(int64_t watcher, int64_t from) = 0;
     virtual void on_progress() = 0;
     virtual void on_rules() = 0;
     // The store is another one, whose revision is lower.
@@ -59,10 +64,13 @@ class Tail {
   // The references must outlive the tail.
   Tail(env::Loop& loop, Link& link, Logins& logins) : loop_(loop), link_(link), logins_(logins) {}
 
-  // The tail reads only while it has listeners.
-  void add(std::shared_ptr<Listener> listener);
-  // Runs `done` once through() and the loop's rules have all that was acknowledged before this call.
-  void sync(env::Task done);
+  // Returns a number for the listener. The tail reads only while it has listeners.
+  uint64_t add(std::shared_ptr<Listener> listener);
+  // The watchers that learn of their events, by the numbers of their listeners.
+  WatchIndex& index() { return index_; }
+  // Runs `done` once through() and the loop's rules have all that was acknowledged before this call. Unless it
+  // `needs_quorum`, an outage does not hold that up.
+  void sync(bool needs_quorum, env::Task done);
 
   // These three are valid after a sync().
   int64_t through() const { return through_; }
@@ -73,12 +81,15 @@ class Tail {
  private:
   struct Sync {
     int64_t revision = 0;
+    bool needs_quorum = false;
     env::Task done;
   };
 
   void poll();
   void on_read(const Outcome& outcome, size_t syncs, BatchPtr batch);
   void take(const Outcome& outcome, BatchPtr batch);
+  void wake(const WatchIndex::Member& member, int64_t from);
+  void wake_for(const Batch& batch);
   void restart_at(int64_t revision);
   void await();
   void tick();
@@ -86,13 +97,17 @@ class Tail {
   env::Loop& loop_;
   Link& link_;
   Logins& logins_;
-  std::vector<std::shared_ptr<Listener>> listeners_;
+  std::map<uint64_t, std::shared_ptr<Listener>> listeners_;
+  uint64_t last_number_ = 0;
+  WatchIndex index_;
+  uint64_t batches_ = 0;
+  absl::btree_set<uint64_t> woken_;
   std::deque<BatchPtr> ring_;  // Invariant: each follows the one before, and the last ends at through_
   size_t ring_bytes_ = 0;
   int64_t through_ = 0;  // 0: the tail rests
   Outcome newest_;
   uint64_t told_rules_ = 0;
-  std::deque<env::Task> unread_syncs_;
+  std::deque<Sync> unread_syncs_;
   std::deque<Sync> syncs_;
   bool is_reading_ = false;
   bool must_read_again_ = false;

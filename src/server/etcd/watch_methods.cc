@@ -1,5 +1,6 @@
 // The service Watch. A stream sends only while its client reads, so one that never reads costs a few revisions.
 #include <absl/container/btree_map.h>
+#include <absl/container/btree_set.h>
 #include <etcd/kv.pb.h>
 
 #include "base/probe.h"
@@ -20,7 +21,10 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   WatchStream(Context& context, ExchangePtr exchange)
       : context_(context), tail_(context.tail), exchange_(std::move(exchange)), progress_at_(next_progress()) {}
 
+  void start() { number_ = tail_.add(shared_from_this()); }
+
   void on_message(std::string_view message) {
+    exchange_->count_received(message.size());
     etcdpb::WatchRequest& request = requests_.emplace_back();
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size())))
       return exchange_->finish(errors::kMalformed);
@@ -34,6 +38,11 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   void on_end() {}
 
   bool is_open() const override { return exchange_->is_open(); }
+  void on_events(int64_t id, int64_t from) override {
+    if (!behind_.insert(id).second) return;
+    int64_t& next = watchers_.at(id).next;
+    next = std::max(next, from);
+  }
   void on_progress() override { pump(); }
   void on_rules() override { must_check_rights_ = true; }
   void on_reset() override { reset_at_ = std::max<int64_t>(tail_.through(), 1), fetched_ = nullptr; }
@@ -43,21 +52,25 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     if (context_.loop.now() >= progress_at_) is_progress_due_ = true, progress_at_ = next_progress();
     pump();
   }
-  void on_closed() override { context_.facts.watchers -= watchers_.size(); }
+  void on_closed() override {
+    context_.facts.watchers -= watchers_.size();
+    for (const auto& [id, watcher] : watchers_) tail_.index().remove(watcher.keys, {number_, id});
+  }
 
  private:
   using Watchers = absl::btree_map<int64_t, Watcher>;
 
   static size_t bytes_of(const etcdpb::WatchRequest& request) { return request.SpaceUsedLong(); }
   static size_t bytes_of(const Watcher& watcher) {
-    return sizeof(watcher) + watcher.keys.start.size() + watcher.keys.end.size();
+    constexpr size_t kIndexBytes = 256, kCopiesOfKeys = 3;
+    return sizeof(watcher) + kIndexBytes + kCopiesOfKeys * (watcher.keys.start.size() + watcher.keys.end.size());
   }
   MonoTime next_progress() const { return context_.loop.now() + context_.options.tuning.progress_interval; }
 
   // A request is answered when the tail has all that its client may know of.
   void sync() {
     if (synced_ == requests_.size() || std::exchange(is_syncing_, true)) return;
-    tail_.sync([weak = weak_from_this(), count = requests_.size() - synced_] {
+    tail_.sync(exchange_->caller().wants_leader, [weak = weak_from_this(), count = requests_.size() - synced_] {
       const auto self = weak.lock();
       if (self == nullptr) return;
       self->synced_ += count;
@@ -88,13 +101,15 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     return false;
   }
 
-  std::string first_fields(int64_t id) const {
-    std::string fields = context_.header(tail_.through(), tail_.newest().position.term);
+  // Some clients resume after the revision in the header, so that must not be ahead of their watcher.
+  std::string first_fields(int64_t id, int64_t revision) const {
+    std::string fields = context_.header(revision, tail_.newest().position.term);
     wire::add_number(fields, 2, id);
     return fields;
   }
-  void send(int64_t id, std::string_view fields) {
-    const std::string first = first_fields(id);
+  void send(int64_t id, std::string_view fields) { send(id, tail_.through(), fields); }
+  void send(int64_t id, int64_t revision, std::string_view fields) {
+    const std::string first = first_fields(id, revision);
     exchange_->begin_message(first.size() + fields.size());
     exchange_->append(first);
     exchange_->append(fields);
@@ -106,11 +121,15 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     std::optional<Interval> missing;
     int64_t missing_from = store::kRevisionMax;
     // The watchers take turns if the client is slow.
-    auto each = watchers_.lower_bound(resume_at_);
-    for (size_t left = watchers_.size(); left > 0; --left, ++each) {
-      if (each == watchers_.end()) each = watchers_.begin();
-      Watcher& watcher = each->second;
-      if (serve(watcher)) continue;
+    auto each = behind_.lower_bound(resume_at_);
+    for (size_t left = behind_.size(); left > 0; --left) {
+      if (each == behind_.end()) each = behind_.begin();
+      Watcher& watcher = watchers_.at(*each);
+      if (serve(watcher)) {
+        each = behind_.erase(each);
+        continue;
+      }
+      ++each;
       if (is_blocked_) return resume_at_ = watcher.id == INT64_MAX ? 0 : watcher.id + 1, false;
       missing ? missing->extend(watcher.keys) : void(missing = watcher.keys);
       missing_from = std::min(missing_from, watcher.next);
@@ -137,7 +156,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
         watcher.take(*batch, events_, revisions);
       }
       if (!events_.empty()) {
-        send(watcher.id, events_);
+        send(watcher.id, watcher.next - 1, events_);
         watcher.is_idle = false;
         events_.size() > 4_KiB ? std::string().swap(events_) : events_.clear();
       } else if (revisions == 0 && watcher.next <= tail_.through()) {
@@ -151,7 +170,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   void send_large(Watcher& watcher) {
     is_blocked_ = true;
     watcher.is_idle = false;
-    send_large_revision(context_, exchange_, watcher, first_fields(watcher.id),
+    send_large_revision(context_, exchange_, watcher, first_fields(watcher.id, watcher.next),
                         [self = shared_from_this(), id = watcher.id](const Outcome& outcome) {
                           if (outcome.ok()) ++self->watchers_.at(id).next;
                           self->is_blocked_ = false;
@@ -162,7 +181,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   void fetch(Interval keys, int64_t from) {
     if (has_failed_ || std::exchange(is_fetching_, true)) return;
     FLUX_PROBE("a stream of watchers reads for itself");
-    read_batch(context_.link, {}, std::move(keys), from, tail_.through(),
+    read_batch(context_.link, {.freshness = Freshness::kBest}, std::move(keys), from, tail_.through(),
                [self = shared_from_this()](const Outcome& outcome, BatchPtr batch) {
                  self->is_fetching_ = false;
                  const bool is_same_store = outcome.keyspace == self->tail_.newest().keyspace;
@@ -182,9 +201,9 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     pump();
   }
 
-  // The tail's revision is a progress only for watchers that have reached it, and do not begin later.
+  // The tail's revision is a progress only for watchers that do not begin later. REQUIRES: none is behind.
   void tell_progress() {
-    const auto has_reached = [this](const auto& each) { return each.second.next == tail_.through() + 1; };
+    const auto has_reached = [this](const auto& each) { return each.second.next <= tail_.through() + 1; };
     if (wants_progress_ && std::ranges::all_of(watchers_, has_reached)) send(kNoWatcher, {}), wants_progress_ = false;
     if (!std::exchange(is_progress_due_, false)) return;
     for (auto& each : watchers_) {
@@ -204,10 +223,11 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   }
 
   // Returns the reason why the client may not watch the keys, or nothing. Clients compare it with the text of an error.
-  std::string check_right(const Interval& keys, bool is_new) const {
+  std::string check_right(const Interval& keys, bool is_new) {
     rpc::CallStatus why = errors::kDenied;
     const Rights* const rights = is_new ? context_.logins.identify(exchange_->caller(), why)
-                                        : context_.logins.identify_again(exchange_->caller(), why);
+                                        : context_.logins.identify_again(exchange_->caller(), user_, why);
+    if (rights != nullptr && !rights->user().empty()) user_ = rights->user();
     if (rights != nullptr && rights->allows(Use::kRead, keys.range())) return {};
     if (why.code == rpc::Code::kPermissionDenied) context_.audit_refusal(exchange_->caller(), "etcd watch");
     const std::string_view code = why.code == rpc::Code::kUnauthenticated    ? "Unauthenticated"
@@ -223,7 +243,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     Watcher watcher{
         .id = request.watch_id(),
         .keys = Interval::of({request.key().empty() ? store::Range::kNoEnd : request.key(), request.range_end()}),
-        .next = start == 0 ? tail_.through() + 1 : std::max<int64_t>(start, 1),
+        .next = start == 0 ? tail_.through() + 1 : start,
         .previous_from = request.prev_kv() ? (start == 0 ? 0 : compacted + 1) : store::kRevisionMax,
         .skips_puts = filters(etcdpb::WatchCreateRequest::NOPUT),
         .skips_deletions = filters(etcdpb::WatchCreateRequest::NODELETE),
@@ -235,6 +255,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
                                                        : check_right(watcher.keys, true));
     if (watcher.id == kNoWatcher || (watcher.id != 0 && watchers_.contains(watcher.id)))
       response.set_cancel_reason("mvcc: duplicate watch ID provided on the WatchStream");
+    if (start < 0) response.set_cancel_reason(rpc::CallStatus(errors::kCompacted).message);
     response.set_canceled(!response.cancel_reason().empty());
     if (response.canceled()) return send(kNoWatcher, response.SerializeAsString());
     if (watcher.id == 0) {
@@ -245,6 +266,8 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     bytes_ += bytes_of(watcher);
     ++context_.facts.watchers;
     const bool is_compacted = start != 0 && watcher.next < compacted;
+    tail_.index().add(watcher.keys, {number_, watcher.id});
+    if (watcher.next <= tail_.through()) behind_.insert(watcher.id);
     const auto added = watchers_.emplace(int64_t{watcher.id}, std::move(watcher)).first;
     if (is_compacted) cancel(added, compacted);
   }
@@ -254,7 +277,10 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     response.set_canceled(true);
     response.set_compact_revision(compacted);
     response.set_cancel_reason(reason);
-    send(watcher->first, response.SerializeAsString());
+    const bool is_behind = behind_.erase(watcher->first) > 0 && compacted == 0;
+    send(watcher->first, is_behind ? std::min(watcher->second.next - 1, tail_.through()) : tail_.through(),
+         response.SerializeAsString());
+    tail_.index().remove(watcher->second.keys, {number_, watcher->first});
     bytes_ -= bytes_of(watcher->second);
     --context_.facts.watchers;
     return watchers_.erase(watcher);
@@ -264,7 +290,8 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
     if (!must_check_rights_ && !lost_ && reset_at_ == 0) return;
     for (auto each = watchers_.begin(); each != watchers_.end();) {
       const Watcher& watcher = each->second;
-      const bool is_lost = lost_ && watcher.next < lost_->horizon && watcher.next <= tail_.through();
+      const bool is_lost =
+          lost_ && behind_.contains(watcher.id) && watcher.next < lost_->horizon && watcher.next <= tail_.through();
       const std::string reason = must_check_rights_ ? check_right(watcher.keys, false) : "";
       const int64_t compacted = is_lost ? lost_->compacted : reset_at_;
       each = compacted != 0 || !reason.empty() ? cancel(each, compacted, reason) : std::next(each);
@@ -275,7 +302,10 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
   Context& context_;
   Tail& tail_;
   const ExchangePtr exchange_;
+  uint64_t number_ = 0;
+  std::string user_;  // see Logins::identify_again()
   Watchers watchers_;
+  absl::btree_set<int64_t> behind_;  // the other watchers have all that the tail has
   int64_t next_id_ = 0;
   int64_t resume_at_ = 0;
   size_t bytes_ = 0;
@@ -302,7 +332,7 @@ class WatchStream final : public Tail::Listener, public std::enable_shared_from_
 std::unique_ptr<rpc::Receiver> receive_watch(Context& context, const ExchangePtr& exchange) {
   const auto stream = std::make_shared<WatchStream>(context, exchange);
   if (!context.streams.add(exchange, nullptr)) return nullptr;
-  context.tail.add(stream);
+  stream->start();
   return std::make_unique<WeakReceiver<WatchStream>>(stream);
 }
 

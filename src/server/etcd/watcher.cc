@@ -24,7 +24,8 @@ class LargeRevision final : public std::enable_shared_from_this<LargeRevision> {
                                         .from = {watcher_.next, sub},
                                         .until = store::Moment::after(watcher_.next),
                                         .previous_values = watcher_.next >= watcher_.previous_from},
-                      {}, [self = shared_from_this()](const Outcome& outcome, store::EventPage& page) {
+                      {.freshness = Freshness::kBest},
+                      [self = shared_from_this()](const Outcome& outcome, store::EventPage& page) {
                         if (self->exchange_->is_open()) self->take(outcome, page);
                       });
   }
@@ -32,7 +33,7 @@ class LargeRevision final : public std::enable_shared_from_this<LargeRevision> {
  private:
   void take(const Outcome& outcome, const store::EventPage& page) {
     if (!outcome.ok()) return has_begun_ ? give_up() : done_(outcome);
-    if (outcome.keyspace != keyspace_) return give_up();
+    if (outcome.keyspace != keyspace_ || outcome.head.revision < watcher_.next) return give_up();
     std::string events;
     store::for_each_record<store::DatedEvent>(page.events,
                                               [&](const auto& each) { watcher_.add(WireEvent(each), events); });

@@ -8,7 +8,7 @@ namespace flux::server::etcd {
 struct Watcher {
   int64_t id = 0;
   Interval keys;
-  int64_t next = 0;           // it has all events before this revision
+  int64_t next = 0;           // it has all events before this revision, and perhaps more (Tail::Listener::on_events)
   int64_t previous_from = 0;  // events from this revision on come with the previous value; kRevisionMax: none do
   bool skips_puts = false;
   bool skips_deletions = false;
