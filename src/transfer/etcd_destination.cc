@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include "api/key_text.h"
+#include "server/etcd/options.h"
 
 namespace flux::transfer {
 
@@ -81,7 +82,9 @@ Status EtcdDestination::flush(std::optional<int64_t> through) {
   return check(ask(store::ImportEvents{std::exchange(events_, {}), through}));
 }
 
-Status EtcdDestination::add_lease(int64_t id, int64_t seconds) { return check(ask(store::Grant{id, seconds})); }
+Status EtcdDestination::add_lease(int64_t id, int64_t seconds) {
+  return check(ask(store::Grant{id, std::max(seconds, server::etcd::kLeaseSecondsMin)}));
+}
 
 Status EtcdDestination::drop_empty_lease(int64_t id) {
   const Result<std::string> answer = ask(store::Revoke{.id = id, .writable = std::vector<store::Range>()});

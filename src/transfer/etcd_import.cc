@@ -11,8 +11,11 @@
 #include "backup/meter.h"
 #include "base/log.h"
 #include "env/endpoints.h"
+#include "server/etcd/options.h"
 #include "server/etcd/snapshot_format.h"
+#include "transfer/bolt_reader.h"
 #include "transfer/destination.h"
+#include "transfer/etcd_database.h"
 #include "transfer/etcd_destination.h"
 #include "transfer/etcd_source.h"
 #include "transfer/events.h"
@@ -22,9 +25,6 @@ namespace flux::transfer {
 namespace {
 
 namespace etcd = types::etcd;
-
-// For the keys of a lease that had ended when the leases were read.
-constexpr int64_t kEndedLeaseSeconds = 2;
 
 etcd::State state_of(const etcdpb::KeyValue& pair) {
   return {{pair.mod_revision(), 0},
@@ -236,21 +236,34 @@ class EtcdImport {
   int64_t received_ = 0;  // this program has sent all events up to this revision
 };
 
-// Returns the sections of a file, if its checksum is right.
-Result<std::string_view> sections_of(std::string_view file) {
+// Returns a file without its checksum, if that is right. The files of etcd and of FluxKV end alike.
+Result<std::string_view> body_of(std::string_view file) {
   using server::etcd::kSnapshotMagic;
-  if (!file.starts_with(kSnapshotMagic)) {
-    return invalid_argument(
-        "it is no snapshot of a FluxKV store. For one of etcd, restore it with etcdutl, start that etcd, and import "
-        "with --follow");
-  }
+  if (!file.starts_with(kSnapshotMagic) && !bolt::is_database(file))
+    return invalid_argument("it is no file of 'etcdctl snapshot save'");
   const std::string_view body = file.substr(0, file.size() - std::min<size_t>(file.size(), SHA256_DIGEST_LENGTH));
   std::string sum(SHA256_DIGEST_LENGTH, '\0');
   SHA256(reinterpret_cast<const unsigned char*>(body.data()), body.size(),
          reinterpret_cast<unsigned char*>(sum.data()));
-  if (!file.ends_with(sum) || body.size() < kSnapshotMagic.size())
+  if (file.ends_with(sum) && body.size() >= kSnapshotMagic.size()) return body;
+  if (file.size() % server::etcd::kSnapshotAlignment != 0 || file.starts_with(kSnapshotMagic))
     return Status(ErrorCode::kCorruption, "it is damaged or incomplete");
-  return body.substr(kSnapshotMagic.size());
+  return Status(ErrorCode::kCorruption,
+                "it has no checksum, so it is incomplete, or from the data directory of etcd, where it may lack the "
+                "last writes. Make a file with 'etcdctl snapshot save'");
+}
+
+Status load_database(const EtcdDatabase& database, MappedFile& file, EtcdDestination& destination) {
+  FLUX_RETURN_IF_ERROR(destination.begin(0, database.base_revision()));
+  if (database.rules()) FLUX_RETURN_IF_ERROR(destination.set_rules(write_fields(*database.rules())));
+  backup::Meter meter("loading keys", file.bytes().size());
+  FLUX_RETURN_IF_ERROR(database.visit_events([&](const etcd::DatedEvent& each) {
+    const size_t bytes = each.event.key.size() + each.event.value.size();
+    return meter.add(bytes), file.note_read(bytes), destination.add_event(each);
+  }));
+  FLUX_RETURN_IF_ERROR(destination.flush(database.revision()));
+  for (const auto& [id, seconds] : database.leases()) FLUX_RETURN_IF_ERROR(destination.add_lease(id, seconds));
+  return destination.end({.revision = database.revision(), .compacted = database.compacted()});
 }
 
 Status load_sections(std::string_view bytes, EtcdDestination& destination) {
@@ -269,7 +282,7 @@ Status load_sections(std::string_view bytes, EtcdDestination& destination) {
     Status added;
     const bool is_whole = etcd::for_each_record<etcd::Entry>(section, [&](const etcd::Entry& entry) {
       if (added.ok()) added = destination.add_key(entry.key, entry.state, entry.value.value_or(""));
-      if (entry.state.lease != 0) leases[entry.state.lease] = kEndedLeaseSeconds;
+      if (entry.state.lease != 0) leases[entry.state.lease] = server::etcd::kLeaseSecondsMin;
     });
     FLUX_RETURN_IF_ERROR(added);
     if (!is_whole) sections.fail();
@@ -308,19 +321,35 @@ Status import_etcd(const tool::Common& common, const ImportOptions& options, con
 
 bool is_etcd_snapshot(const std::string& file) {
   const auto mapped = MappedFile::open(file);
-  return mapped.ok() && (*mapped)->bytes().starts_with(server::etcd::kSnapshotMagic);
+  return mapped.ok() &&
+         ((*mapped)->bytes().starts_with(server::etcd::kSnapshotMagic) || bolt::is_database((*mapped)->bytes()));
 }
 
 Status import_etcd_snapshot(const tool::Common& common, const std::string& file, const std::string& keyspace) {
   FLUX_TRY(const auto mapped, MappedFile::open(file));
-  const Result<std::string_view> sections = sections_of(mapped->bytes());
-  if (!sections.ok()) return sections.status().with(file);
+  const Result<std::string_view> body = body_of(mapped->bytes());
+  if (!body.ok()) return body.status().with(file);
+  std::optional<EtcdDatabase> database;
+  if (!body->starts_with(server::etcd::kSnapshotMagic)) {
+    Result<EtcdDatabase> read = EtcdDatabase::read(*body);
+    if (!read.ok()) return read.status().with(file);
+    database = *std::move(read);
+  }
   const auto connection = connect_to_cluster(common);
   const backup::Target target(*connection);
+  if (database && database->rules()) {
+    // Older nodes cannot check the passwords of etcd.
+    FLUX_TRY(const ctrl::State state, target.state());
+    FLUX_RETURN_IF_ERROR(check_version_reached(kVersion4, state.version));
+  }
   FLUX_TRY(EtcdDestination destination, EtcdDestination::open(target, keyspace));
   if (destination.head().import && destination.head().import->source != 0)
     return {ErrorCode::kPrecondition, "the store has an open import from another source; see --cancel"};
-  FLUX_RETURN_IF_ERROR(load_sections(*sections, destination));
+  FLUX_RETURN_IF_ERROR(database ? load_database(*database, *mapped, destination)
+                                : load_sections(body->substr(server::etcd::kSnapshotMagic.size()), destination));
+  if (database)
+    tell(common, "note",
+         "If etcd has taken writes after this snapshot, run 'fluxctl etcd bump' before its clients come.");
   tell(common, "opened",
        fmt::format("The store is open: {} keys and {} leases at revision {}.", destination.head().keys,
                    destination.head().leases, destination.head().revision));

@@ -1,4 +1,5 @@
-// Imports into an etcd store: from a running etcd with its revisions, or from a file of Maintenance.Snapshot.
+// Imports into an etcd store: from a running etcd with its revisions, or from a file of Maintenance.Snapshot,
+// which may be etcd's or FluxKV's.
 #pragma once
 
 #include "rpc/channel.h"
@@ -14,7 +15,8 @@ Status import_etcd(const tool::Common& common, const ImportOptions& options, con
                    rpc::Transport transport);
 // False also if it cannot be read.
 bool is_etcd_snapshot(const std::string& file);
-// The revision jumps, because the clients of the file's store may have seen later ones.
+// A file of etcd keeps its revision and its history, as when etcd restores it. After one of FluxKV the revision jumps,
+// because the clients of its store may have seen later ones.
 Status import_etcd_snapshot(const tool::Common& common, const std::string& file, const std::string& keyspace);
 // Deletes what an import has copied, and opens the store.
 Status cancel_etcd_import(const tool::Common& common, const std::string& keyspace);

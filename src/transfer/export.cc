@@ -17,6 +17,7 @@
 #include "rdb/file_writer.h"
 #include "tool/output.h"
 #include "transfer/destination.h"
+#include "transfer/etcd_export.h"
 #include "transfer/events.h"
 #include "transfer/libraries.h"
 #include "transfer/mapped_file.h"
@@ -195,7 +196,8 @@ class Export {
                           tool::counted(with_producers_, "stream"));
     }
     for (const std::string& name : stores)
-      text += fmt::format("\nThe file lacks the etcd store {}; 'fluxkv backup create' saves that, too.", name);
+      text += fmt::format(
+          "\nThe file lacks the etcd store {}; --store exports that, and 'fluxkv backup create' saves all.", name);
     tell(common_, "exported", text,
          {{"keys", keys},
           {"bytes", bytes_},
@@ -261,7 +263,8 @@ Status export_file(const tool::Common& common, const ExportOptions& options) {
   if (lock.ok()) std::ignore = env::write_file_atomically(fs, dir, kScratchMark, {});
   // In the scratch directory it is deleted with the rest, but a rename needs the same file system.
   const std::string partial = options.scratch.empty() ? dir + "/dump.rdb" : options.file + ".partial";
-  Status status = Export(common, options).run(dir, partial);
+  Status status =
+      options.store.empty() ? Export(common, options).run(dir, partial) : export_etcd_store(common, options, partial);
   std::filesystem::remove(partial, error);
   std::filesystem::remove_all(dir, error);
   return status;

@@ -11,6 +11,7 @@ from cluster import free_ports, wait_for
 from control_plane import ApiServer, Controllers, program
 from etcd_api import Client, EtcdCluster, prefix
 from services import Etcd, Service
+from test_etcd_files import restored
 
 PODS = int(os.environ.get("FLUX_PODS", 1000))
 NODES = 10
@@ -182,3 +183,31 @@ def test_a_deployment_rolls_out_after_an_import_and_after_a_restore():
             wait_for("the pods of the backup", lambda: cached_pods(api) == before, 120)
             roll_out(api, "web:3")
             check_cache(api, cluster.client())
+
+
+def test_a_control_plane_goes_to_fluxkv_and_back_by_files():
+    with Etcd() as etcd, EtcdCluster() as cluster, ApiServer(f"--etcd-servers={etcd.url}") as api:
+        def move(before, storage):
+            api.storage = storage
+            api.start().wait_ready()
+            assert pods(api) == before
+
+        file = cluster.dir / "snapshot"
+        with controllers(api):
+            deploy(api)
+            roll_out(api, "web:1")
+        before = pods(api)
+        api.end()
+        etcd.control("snapshot", "save", file)
+        cluster.ctl("import", "--store", "default", str(file), seconds=300)
+        move(before, storage_flags(cluster))
+        with controllers(api):
+            roll_out(api, "web:2")
+        before = pods(api)
+        api.end()
+        cluster.ctl("export", "--store", "default", "--replace", str(file), seconds=300)
+        with restored(file) as back:
+            move(before, [f"--etcd-servers={back.url}"])
+            with controllers(api):
+                roll_out(api, "web:3")
+            check_cache(api, Client(back.port))

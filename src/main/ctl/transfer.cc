@@ -115,6 +115,9 @@ Status run_import(const Common& common, ImportFlags flags) {
 }
 
 Status run_export(const Common& common, transfer::ExportOptions options) {
+  if (!options.store.empty()) {
+    FLUX_TRY(options.store, keyspace_of_store(options.store));
+  }
   backup::WorkspaceOptions guarded;
   const ScratchGuard guard(guarded);
   options.on_directory = guarded.on_directory;
@@ -166,7 +169,7 @@ void add_import_command(CLI::App& app, const Common& common, Run& run) {
   add_source_options(command, *flags, follow);
   command
       .add_option("--store", flags->store,
-                  "Import into this etcd store; the file is then one of 'etcdctl snapshot save' at FluxKV")
+                  "Import into this etcd store; the file is then one of 'etcdctl snapshot save'")
       ->type_name("NAME");
   CLI::Option* const cut_over = command
                                     .add_flag("--cut-over", flags->cuts_over,
@@ -195,8 +198,9 @@ void add_import_command(CLI::App& app, const Common& common, Run& run) {
 
 void add_export_command(CLI::App& app, const Common& common, Run& run) {
   const auto options = std::make_shared<transfer::ExportOptions>();
-  CLI::App& command = *app.add_subcommand("export", "Write the data as an RDB file, which Redis and Valkey load");
-  command.add_option("file", options->file, "The RDB file")->required();
+  CLI::App& command = *app.add_subcommand(
+      "export", "Write the data as an RDB file, which Redis and Valkey load, or a store as a snapshot of etcd");
+  command.add_option("file", options->file, "The file")->required();
   add_database_option(command, options->databases,
                       "Only this database, from the keyspace of its number or from KEYSPACE");
   const auto choose = [options](const std::string& name) {
@@ -206,6 +210,10 @@ void add_export_command(CLI::App& app, const Common& common, Run& run) {
       .add_option_function<std::string>("--for", choose,
                                         "For deadlines of fields: the file is for Redis 7.4, or for Valkey 9")
       ->transform(CLI::IsMember({"redis", "valkey"}, CLI::ignore_case));
+  command
+      .add_option("--store", options->store, "Write this etcd store, as a file that 'etcdutl snapshot restore' takes")
+      ->type_name("NAME")
+      ->excludes("--db", "--for");
   command.add_flag("--replace", options->replaces, "Replace the file if it exists");
   command
       .add_option("--scratch", options->scratch,
