@@ -4,7 +4,7 @@ flux_library(main
     build_info.cc cdc.cc certificate_folder.cc certificates.cc command_line.cc common_options.cc descriptors.cc dev.cc etcd_agent.cc
     etcd_options.cc exposure.cc gateway.cc gateway_options.cc live_settings.cc password.cc heap.cc process.cc resources.cc server_options.cc
     service_manager.cc settings.cc tool_flags.cc tracing.cc user_file.cc
-    audit_writer.cc etcd_doors.cc etcd_flags.cc node_settings.cc password_reset.cc
+    audit_writer.cc etcd_config_file.cc etcd_doors.cc etcd_flag_table.cc etcd_flags.cc etcd_metrics.cc node_settings.cc password_reset.cc
   DEPS admin tool backup gateway upstream discovery cdc tls observe node server_resp server_http server_grpc server_wire server_etcd
     client client_blocking history wal net api env_posix env base
   USES CLI11::CLI11 yaml-cpp Boost::json)

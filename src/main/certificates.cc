@@ -6,7 +6,7 @@
 #include <chrono>
 #include <ctime>
 
-#include "main/settings.h"
+#include "main/common_options.h"
 #include "server/http/metrics.h"
 
 namespace flux::main {
@@ -50,20 +50,46 @@ Result<std::optional<tls::ContextOptions>> client_tls_options(const Settings& se
   return std::optional(std::move(options));
 }
 
+Result<tls::Protocols> tls_protocols(const Settings& settings) {
+  const auto version = [&](const std::string& name, tls::Version usual) -> Result<tls::Version> {
+    const std::string word = settings.word(name);
+    if (word.empty()) return usual;
+    if (word == "1.2" || word == "tls1.2") return tls::Version::k12;
+    if (word == "1.3" || word == "tls1.3") return tls::Version::k13;
+    return invalid_argument(fmt::format("--{} is '{}'; expected 1.2 or 1.3", name, settings.get(name)));
+  };
+  FLUX_TRY(const tls::Version oldest, version("tls-min-version", tls::Version::k12));
+  FLUX_TRY(const tls::Version newest, version("tls-max-version", tls::Version::k13));
+  if (oldest > newest) return invalid_argument("--tls-min-version is above --tls-max-version");
+  Result<std::string> ciphers = tls::cipher_list_of(settings.get("tls-ciphers"));
+  if (!ciphers.ok()) return ciphers.status().with("--tls-ciphers");
+  return tls::Protocols{oldest, newest, *std::move(ciphers)};
+}
+
 Result<TlsOptions> tls_options(const Settings& settings) {
   TlsOptions options;
+  FLUX_TRY(const tls::Protocols protocols, tls_protocols(settings));
   FLUX_TRY(options.clients, client_tls_options(settings));
   FLUX_TRY(const bool names_clients, settings.boolean("tls-client-users"));
   if (names_clients && settings.get("tls-client-ca").empty()) {
     return invalid_argument("--tls-client-users is given without --tls-client-ca");
   }
-  if (options.clients) options.clients->names_clients = names_clients;
+  if (options.clients) options.clients->names_clients = names_clients, options.clients->protocols = protocols;
   FLUX_TRY(const bool for_peers, given_together(settings, {"peer-tls-cert", "peer-tls-key", "peer-tls-ca"}));
+  FLUX_TRY(const bool takes_hosts, settings.boolean("peer-tls-host-certs"));
+  for (const char* const name : {"peer-tls-allowed-names", "peer-tls-allowed-hosts"}) {
+    if (!for_peers && !settings.get(name).empty())
+      return invalid_argument(fmt::format("--{} is given without --peer-tls-cert", name));
+  }
   if (for_peers) {
     options.peers = tls::ContextOptions{.certificate = file(settings, "peer-tls-cert"),
                                         .key = file(settings, "peer-tls-key"),
                                         .authorities = file(settings, "peer-tls-ca"),
-                                        .node = settings.get("name")};
+                                        .node = settings.get("name"),
+                                        .takes_host_certificates = takes_hosts,
+                                        .allowed_names = names_in(settings, "peer-tls-allowed-names"),
+                                        .allowed_hosts = names_in(settings, "peer-tls-allowed-hosts"),
+                                        .protocols = protocols};
   }
   return options;
 }

@@ -30,6 +30,8 @@ struct TlsOptions {
 
 // Takes the options from the settings --tls-* and --peer-tls-*. kInvalidArgument if one of them needs another one.
 Result<TlsOptions> tls_options(const Settings& settings);
+// From --tls-min-version, --tls-max-version and --tls-ciphers.
+Result<tls::Protocols> tls_protocols(const Settings& settings);
 // The part that a gateway has, too: --tls-* without --tls-client-users.
 Result<std::optional<tls::ContextOptions>> client_tls_options(const Settings& settings);
 
@@ -45,8 +47,8 @@ class Certificates {
   // it once for each door, before add_metrics().
   env::Network& door_network(const std::string& name, std::vector<std::string> protocols = {});
 
-  // The network of all doors for etcd's API.
-  env::Network& etcd_network() { return etcd_network_ != nullptr ? *etcd_network_ : plain_; }
+  // The network of the ports for etcd's API. REQUIRES: there is a certificate for them, if they have TLS.
+  env::Network& etcd_network(bool has_tls) { return has_tls ? *etcd_network_ : plain_; }
 
   // Reads the files again, now. Thread-safe.
   void reload();

@@ -22,6 +22,12 @@ Result<std::vector<env::Address>> address_list(const Settings& settings, const s
   return all;
 }
 
+std::vector<std::string> names_in(const Settings& settings, const std::string& name) {
+  const std::string text = settings.get(name);
+  const std::vector<std::string_view> names = split_list(text);
+  return {names.begin(), names.end()};
+}
+
 Result<env::Address> advertised(const Settings& settings, const std::string& door) {
   const std::string name = settings.given("advertise-" + door) ? "advertise-" + door : "listen-" + door;
   FLUX_TRY(env::Address address, listen_address(settings, name));

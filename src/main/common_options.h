@@ -20,6 +20,8 @@ Result<env::Address> listen_address(const Settings& settings, const std::string&
 // HOST:PORT,HOST:PORT,...
 Result<std::vector<env::Address>> address_list(const Settings& settings, const std::string& name,
                                                env::EndpointTls tls = {});
+// NAME,NAME,...
+std::vector<std::string> names_in(const Settings& settings, const std::string& name);
 // The address at which others reach a door: --advertise-DOOR, or else --listen-DOOR.
 Result<env::Address> advertised(const Settings& settings, const std::string& door);
 

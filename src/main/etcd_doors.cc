@@ -6,6 +6,8 @@
 #include <set>
 
 #include "api/system_keys.h"
+#include "base/text.h"
+#include "main/certificates.h"
 #include "main/common_options.h"
 #include "main/exposure.h"
 
@@ -23,20 +25,25 @@ Status check_etcd_version(std::string_view text) {
 }
 
 Result<std::vector<EtcdDoors::Door>> doors_in(const Settings& settings, const std::string& name) {
+  const env::EndpointTls tls = tls_by(settings, "--etcd-door-cert");
   std::vector<EtcdDoors::Door> doors;
   const std::string text = settings.get(name);
   for (const std::string_view part : split_list(text)) {
     const size_t equals = part.find('=');
-    Result<env::Address> address = env::parse_endpoint(part.substr(0, equals), tls_by(settings, "--etcd-door-cert"));
+    Result<env::Address> address = env::parse_endpoint(part.substr(0, equals), tls);
     if (!address.ok()) return address.status().with("--" + name);
     FLUX_TRY(std::string keyspace,
              keyspace_of_store(equals == std::string_view::npos ? "default" : trimmed(part.substr(equals + 1))));
-    doors.push_back({*std::move(address), std::move(keyspace)});
+    // Probes have no certificates, so their ports take TLS only if they ask for it.
+    const bool has_tls = name == "listen-etcd-metrics" ? lower(part).starts_with("https://")
+                                                       : tls.is_on && !lower(part).starts_with("http://");
+    doors.push_back({*std::move(address), std::move(keyspace), has_tls});
   }
   return doors;
 }
 
-Status advertise_doors(const Settings& settings, const std::vector<EtcdDoors::Door>& doors, api::Addresses& advertise) {
+Status advertise_doors(const Settings& settings, EtcdDoors& options, api::Addresses& advertise) {
+  const std::vector<EtcdDoors::Door>& doors = options.doors;
   FLUX_TRY(std::vector<EtcdDoors::Door> named, doors_in(settings, "advertise-etcd"));
   std::set<std::string> stores;
   for (const EtcdDoors::Door& door : doors) stores.insert(door.keyspace);
@@ -46,7 +53,9 @@ Status advertise_doors(const Settings& settings, const std::vector<EtcdDoors::Do
   std::ranges::copy_if(doors, std::back_inserter(named),
                        [](const auto& door) { return !is_loopback(door.address.host); });
   std::ranges::copy(doors, std::back_inserter(named));
-  for (const auto& [address, keyspace] : named) {
+  for (const EtcdDoors::Door& door : named) {
+    const auto& [address, keyspace, has_tls] = door;
+    options.advertised.try_emplace(keyspace, door);
     if (!stores.contains(keyspace))
       return invalid_argument(fmt::format("--advertise-etcd names the store {}, and --listen-etcd does not", keyspace));
     if (!advertise.try_emplace(keyspace, address.to_string()).second ||
@@ -81,6 +90,7 @@ Result<std::optional<tls::ContextOptions>> etcd_door_tls(const Settings& setting
   constexpr std::pair<const char*, const char*> kNeeded[] = {{"etcd-door-cert", "etcd-door-key"},
                                                              {"etcd-door-key", "etcd-door-cert"},
                                                              {"etcd-door-ca", "etcd-door-cert"},
+                                                             {"etcd-door-cert-hosts", "etcd-door-ca"},
                                                              {"listen-etcd-metrics", "listen-etcd"}};
   for (const auto& [name, needed] : kNeeded) {
     if (!settings.get(name).empty() && settings.get(needed).empty())
@@ -89,12 +99,15 @@ Result<std::optional<tls::ContextOptions>> etcd_door_tls(const Settings& setting
   if (settings.get("etcd-door-cert").empty()) return std::optional<tls::ContextOptions>();
   const bool checks_clients = !settings.get("etcd-door-ca").empty();
   FLUX_TRY(const bool names_clients, settings.boolean("etcd-door-cert-users"));
+  FLUX_TRY(tls::Protocols protocols, tls_protocols(settings));
   return std::optional(tls::ContextOptions{
       .certificate = {settings.get("etcd-door-cert"), "--etcd-door-cert"},
       .key = {settings.get("etcd-door-key"), "--etcd-door-key"},
       .authorities = {settings.get("etcd-door-ca"), "--etcd-door-ca"},
       .of_clients = checks_clients ? tls::ClientCertificates::kRequired : tls::ClientCertificates::kIgnored,
-      .names_clients = checks_clients && names_clients});
+      .names_clients = checks_clients && names_clients,
+      .allowed_hosts = names_in(settings, "etcd-door-cert-hosts"),
+      .protocols = std::move(protocols)});
 }
 
 Result<std::string> keyspace_of_store(std::string_view name) {
@@ -113,14 +126,30 @@ std::vector<Setting> with_etcd_door_settings(std::vector<Setting> settings, Etcd
       {"listen-etcd", "HOST:PORT[=STORE],...",
        "Where clients of etcd connect, such as 127.0.0.1:2379, and to which store; empty: disabled", ""},
       {"advertise-etcd", "HOST:PORT[=STORE],...", "Where clients of etcd reach this node, if not at --listen-etcd", ""},
-      {"listen-etcd-metrics", "HOST:PORT,...", "Where etcd's /health and /metrics are served without TLS, for probes",
-       ""},
-      {"etcd-door-cert", "FILE", "Certificate for clients of etcd; with it, --listen-etcd takes TLS only", ""},
+      {"listen-etcd-metrics", "HOST:PORT,...",
+       "Where etcd's /health and /metrics are served for probes; without TLS, except at addresses with https://", ""},
+      {"etcd-door-cert", "FILE",
+       "Certificate for clients of etcd; with it, --listen-etcd takes TLS only, except at addresses with http://", ""},
       {"etcd-door-key", "FILE", "Private key of --etcd-door-cert", ""},
       {"etcd-door-ca", "FILE",
        "Authority that signs the certificates of etcd's clients, which must then show one; it opens no other port", ""},
       {"etcd-door-cert-users", "yes|no", "A client of etcd without a token is the user that its certificate names",
        "yes"},
+      {"etcd-door-cert-hosts", "NAME,...",
+       "The certificate of a client of etcd must be for one of these hosts; empty: any", ""},
+      {"etcd-door-hosts", "NAME,...", "Hosts that HTTP requests to --listen-etcd may name without TLS; empty or *: any",
+       ""},
+      switch_row("etcd-door-json", tuning.serves_json, "Serve etcd's API also as JSON"),
+      switch_row("etcd-member-changes", tuning.changes_members,
+                 "Let the root of an etcd store add and remove nodes of the whole cluster"),
+      time_row("etcd-token-ttl", tuning.token_lifetime, Millis(1'000), Millis(3'650 * 86'400'000LL),
+               "How long the token of a login to an etcd store lasts"),
+      switch_row("etcd-token-renewal", tuning.renews_tokens, "Each use of a token begins its time anew, at that node"),
+      number_row("etcd-bcrypt-cost", tuning.bcrypt_cost, 4, 31, "Cost of the hashes of new passwords in an etcd store"),
+      number_row("etcd-max-streams", tuning.streams_max, 1, UINT32_MAX,
+                 "Calls that one connection of etcd's API may have at once"),
+      time_row("etcd-ping-interval", tuning.ping_interval, Millis(1), Millis(86'400'000),
+               "How often a client of etcd may ping"),
       {"etcd-keep-history", "AMOUNT",
        "The history of an etcd store that automatic compaction keeps: a time, 'N revisions', or all", "1h"},
       size_row("etcd-quota", tuning.quota_bytes, 0,
@@ -140,19 +169,22 @@ std::vector<Setting> with_etcd_door_settings(std::vector<Setting> settings, Etcd
 Status read_etcd_doors(const Settings& settings, bool is_insecure, EtcdDoors& options, api::Addresses& advertise) {
   FLUX_TRY(const auto tls, etcd_door_tls(settings));
   FLUX_TRY(options.doors, doors_in(settings, "listen-etcd"));
-  FLUX_TRY(options.pages, address_list(settings, "listen-etcd-metrics"));
+  FLUX_TRY(options.pages, doors_in(settings, "listen-etcd-metrics"));
+  for (const std::string& host : names_in(settings, "etcd-door-hosts")) options.tuning.hosts.push_back(lower(host));
+  if (std::ranges::contains(options.tuning.hosts, "*")) options.tuning.hosts.clear();
   FLUX_TRY(options.tuning.retention, retention_of(settings));
   if (options.tuning.request_bytes_max > server::etcd::store::kValueBytesMax)
     return invalid_argument("--etcd-max-request is more than 10MiB");
   options.trusts_network = is_insecure || (tls && tls->of_clients == tls::ClientCertificates::kRequired);
   for (const EtcdDoors::Door& door : options.doors) {
-    if (is_insecure || tls || is_loopback(door.address.host)) continue;
+    if (is_insecure || door.has_tls || is_loopback(door.address.host)) continue;
     return invalid_argument(
-        fmt::format("{} can be reached from other machines, but etcd's port has no TLS: set --etcd-door-cert, or "
+        fmt::format("{} can be reached from other machines, but etcd's port has no TLS: set --etcd-door-cert and write "
+                    "no http://, or "
                     "--insecure yes if the network keeps strangers out (docs/guides/etcd.md)",
                     door.address.to_string()));
   }
-  return advertise_doors(settings, options.doors, advertise);
+  return advertise_doors(settings, options, advertise);
 }
 
 }  // namespace flux::main

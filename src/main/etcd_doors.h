@@ -1,6 +1,7 @@
 // The settings of the doors for etcd's API. Those in etcd_options.h are for FluxKV as a client of an etcd.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -16,9 +17,11 @@ struct EtcdDoors {
   struct Door {
     env::Address address;
     std::string keyspace;
+    bool has_tls = false;
   };
   std::vector<Door> doors;
-  std::vector<env::Address> pages;  // for the first door's health and metrics
+  std::vector<Door> pages;                 // for the health and metrics of the first door's store
+  std::map<std::string, Door> advertised;  // by store
   server::etcd::Tuning tuning;
   bool trusts_network = true;  // see server::etcd::DoorOptions
 };

@@ -4,108 +4,46 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <map>
 
 #include "base/text.h"
 #include "env/endpoints.h"
 #include "env/posix/epoll_loop.h"
+#include "env/posix/posix_fs.h"
 #include "env/posix/tcp_network.h"
+#include "main/etcd_config_file.h"
+#include "main/etcd_flag_table.h"
+#include "main/user_file.h"
+#include "node/storage/identity.h"
 
 namespace flux::main {
 namespace {
 
-using EtcdFlags = std::map<std::string, std::string, std::less<>>;
+using Kind = EtcdFlag::Kind;
 
-// Flags of etcd that are a setting under another name.
-constexpr std::pair<std::string_view, const char*> kRenamedFlags[] = {
-    {"listen-client-urls", "listen-etcd"},
-    {"advertise-client-urls", "advertise-etcd"},
-    {"listen-metrics-urls", "listen-etcd-metrics"},
-    {"cert-file", "etcd-door-cert"},
-    {"key-file", "etcd-door-key"},
-    {"trusted-ca-file", "etcd-door-ca"},
-    {"peer-cert-file", "peer-tls-cert"},
-    {"peer-key-file", "peer-tls-key"},
-    {"peer-trusted-ca-file", "peer-tls-ca"},
-    {"quota-backend-bytes", "etcd-quota"},
-    {"max-request-bytes", "etcd-max-request"},
-    {"max-txn-ops", "etcd-max-txn-ops"},
-    {"watch-progress-notify-interval", "etcd-progress-interval"},
-    {"experimental-watch-progress-notify-interval", "etcd-progress-interval"},
-    {"name", "name"},
-    {"data-dir", "data-dir"},
-    {"log-level", "log-level"},
-};
-// Flags whose values need work.
-constexpr std::string_view kTranslatedFlags[] = {
-    "listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster",           "initial-cluster-state",
-    "client-cert-auth", "auto-compaction-mode",        "auto-compaction-retention", "heartbeat-interval",
-    "election-timeout"};
-// They tune what FluxKV does not have, or does in any case. So do those that begin with one of kIgnoredPrefixes.
-constexpr std::string_view kIgnoredFlags[] = {"initial-cluster-token",
-                                              "peer-client-cert-auth",
-                                              "max-snapshots",
-                                              "max-wals",
-                                              "max-concurrent-streams",
-                                              "pre-vote",
-                                              "strict-reconfig-check",
-                                              "initial-election-tick-advance",
-                                              "feature-gates",
-                                              "logger",
-                                              "metrics",
-                                              "debug",
-                                              "auth-token",
-                                              "auth-token-ttl",
-                                              "bcrypt-cost",
-                                              "unsafe-no-fsync"};
-constexpr std::string_view kIgnoredPrefixes[] = {"experimental-", "snapshot-c",    "backend-",    "grpc-keepalive-",
-                                                 "log-",          "enable-",       "compaction-", "warning-",
-                                                 "corrupt-check", "compact-hash-", "socket-"};
-// A server that went without these would be open to more clients, or in another cluster, than its operator believes.
-constexpr std::string_view kRefusedFlags[] = {"auto-tls",
-                                              "peer-auto-tls",
-                                              "client-crl-file",
-                                              "peer-crl-file",
-                                              "peer-cert-allowed-cn",
-                                              "peer-cert-allowed-hostname",
-                                              "client-cert-allowed-hostname",
-                                              "cipher-suites",
-                                              "tls-min-version",
-                                              "force-new-cluster",
-                                              "wal-dir",
-                                              "config-file",
-                                              "discovery",
-                                              "discovery-srv",
-                                              "listen-client-http-urls"};
+constexpr size_t kConfigBytesMax = 1_MiB;
 
-bool is_among(const auto& names, std::string_view name) { return std::ranges::count(names, name) != 0; }
-
-const char* setting_for(std::string_view flag) {
-  const auto found = std::ranges::find(kRenamedFlags, flag, [](const auto& each) { return each.first; });
-  return found != std::end(kRenamedFlags) ? found->second : nullptr;
+bool is_own_setting(const Settings& settings, std::string_view name) {
+  return std::ranges::contains(settings.known(), name, &Setting::name);
 }
 
-bool is_ignored(std::string_view flag) {
-  return is_among(kIgnoredFlags, flag) ||
-         std::ranges::any_of(kIgnoredPrefixes, [&](auto prefix) { return flag.starts_with(prefix); });
-}
-
-bool is_of_etcd(std::string_view flag) {
-  return setting_for(flag) != nullptr || is_among(kTranslatedFlags, flag) || is_among(kRefusedFlags, flag) ||
-         is_ignored(flag);
-}
-
-// As Go reads them: one dash or two, and a switch needs no value.
-Result<EtcdFlags> given_flags(const std::vector<std::string>& arguments, char** environment) {
-  EtcdFlags flags;
+// Other programs share the environment: Kubernetes sets ETCD_PORT for a service called etcd.
+void add_variables(char** environment, EtcdFlags& flags, EtcdFlagNotes& notes) {
   for (; *environment != nullptr; ++environment) {
     const std::string_view entry = *environment;
     const size_t equals = entry.find('=');
     if (!entry.starts_with("ETCD_") || equals == std::string_view::npos || equals + 1 == entry.size()) continue;
     std::string name = lower(entry.substr(5, equals - 5));
     std::ranges::replace(name, '_', '-');
-    if (is_of_etcd(name)) flags[name] = trimmed(entry.substr(equals + 1));
+    if (find_etcd_flag(name) != nullptr) {
+      flags[name] = trimmed(entry.substr(equals + 1));
+    } else {
+      notes.warnings.push_back(fmt::format("the variable {} is no setting of etcd", entry.substr(0, equals)));
+    }
   }
+}
+
+// As Go reads them: one dash or two, and a switch needs no value.
+Status add_arguments(const std::vector<std::string>& arguments, EtcdFlags& flags) {
   for (size_t i = 0; i < arguments.size(); ++i) {
     std::string_view word = arguments[i];
     if (!word.starts_with('-')) return invalid_argument(fmt::format("'{}' is no flag", word));
@@ -117,6 +55,23 @@ Result<EtcdFlags> given_flags(const std::vector<std::string>& arguments, char** 
                                                  : equals == std::string_view::npos
                                                      ? "true"
                                                      : std::string(word.substr(equals + 1));
+  }
+  return {};
+}
+
+// As at etcd, the file replaces all of etcd's flags and variables.
+Result<EtcdFlags> with_config_file(const EtcdFlags& given, EtcdFlagNotes& notes) {
+  const auto path = given.find("config-file");
+  if (path == given.end() || path->second.empty()) return given;
+  const Result<std::string> text = read_user_file(path->second, kConfigBytesMax);
+  if (!text.ok()) return invalid_argument("--config-file " + text.status().message());
+  FLUX_TRY(EtcdFlags flags, read_etcd_config(*text, path->second));
+  for (const auto& [name, value] : given) {
+    if (find_etcd_flag(name) == nullptr) {
+      flags[name] = value;
+    } else if (name != path->first) {
+      notes.warnings.push_back(fmt::format("--{} is ignored, because there is a --config-file", name));
+    }
   }
   return flags;
 }
@@ -132,32 +87,33 @@ Result<std::string> free_loopback_address() {
 
 class FlagTranslation {
  public:
-  FlagTranslation(EtcdFlags flags, Settings& settings) : flags_(std::move(flags)), settings_(settings) {}
+  FlagTranslation(EtcdFlags flags, Settings& settings, EtcdFlagNotes& notes)
+      : flags_(std::move(flags)), settings_(settings), notes_(notes) {}
 
-  Result<std::vector<std::string>> run() {
-    FLUX_RETURN_IF_ERROR(check_schemes("listen-client-urls", "cert-file"));
-    FLUX_RETURN_IF_ERROR(check_schemes("listen-peer-urls", "peer-cert-file"));
+  Status run() {
+    if (get("listen-peer-urls").contains("http://") && !get("peer-cert-file").empty())
+      return invalid_argument("--listen-peer-urls has an http:// URL, but with --peer-cert-file it takes TLS only");
     if (parse_switch(get("client-cert-auth")).value_or(false) && get("trusted-ca-file").empty())
       return invalid_argument("--client-cert-auth is given without --trusted-ca-file");
-    settings_.set_flag("etcd-door-cert-users", get("client-cert-auth", "no"));
-    if (get("quota-backend-bytes").starts_with('-')) flags_.erase("quota-backend-bytes");  // none
     flags_.try_emplace("name", "default");
-    flags_.try_emplace("data-dir", get("name") + ".etcd");
-    flags_.try_emplace("listen-client-urls", "127.0.0.1:2379");
+    if (get("data-dir").empty()) flags_["data-dir"] = get("name") + ".etcd";
     if (std::error_code ignored; std::filesystem::exists(get("data-dir") + "/member/snap", ignored)) {
       return invalid_argument(
           fmt::format("{} has the data of etcd, which FluxKV cannot open; give it a new directory, and copy the keys "
                       "with 'fluxctl import' (docs/guides/etcd.md)",
                       get("data-dir")));
     }
+    env::PosixFs fs;
+    FLUX_TRY(has_data_, node::has_identity(fs, get("data-dir")));
+    set_doors(), set_log();
     FLUX_RETURN_IF_ERROR(set_peers());
     FLUX_RETURN_IF_ERROR(set_compaction());
+    FLUX_RETURN_IF_ERROR(set_tokens());
     for (const char* const name : {"heartbeat-interval", "election-timeout"}) {
       if (flags_.contains(name)) settings_.set_flag(name, get(name) + (parse_whole_number(get(name)) ? "ms" : ""));
     }
-    std::vector<std::string> notes;
-    for (const auto& [name, value] : flags_) FLUX_RETURN_IF_ERROR(take(name, value, notes));
-    return notes;
+    for (const auto& [name, value] : flags_) FLUX_RETURN_IF_ERROR(take(name, value));
+    return {};
   }
 
  private:
@@ -166,24 +122,66 @@ class FlagTranslation {
     return found != flags_.end() ? found->second : otherwise;
   }
 
-  Status check_schemes(const char* urls, const char* certificate) const {
-    if (get(urls).find("http://") == std::string::npos || get(certificate).empty()) return {};
-    return invalid_argument(
-        fmt::format("--{} has an http:// URL, but with --{} all of them take TLS only", urls, certificate));
+  Status refuse_at_first(std::string why) {
+    if (!has_data_) return invalid_argument(std::move(why));
+    return notes_.warnings.push_back(why + " -> it has no effect"), Status();
   }
 
-  Status take(const std::string& name, const std::string& value, std::vector<std::string>& notes) {
-    const bool is_own = std::ranges::count(settings_.known(), name, &Setting::name) != 0;
-    if (is_among(kTranslatedFlags, name) || (name == "log-format" && value == "console")) return {};
-    if (is_among(kRefusedFlags, name)) {
-      if (value.empty() || value == "false") return {};
-      return invalid_argument(fmt::format("FluxKV does not take etcd's --{}; see docs/guides/etcd.md", name));
-    }
-    if (setting_for(name) != nullptr || is_own)
-      return settings_.set_flag(setting_for(name) != nullptr ? setting_for(name) : name, value), Status();
-    if (is_ignored(name)) return notes.push_back(fmt::format("etcd's --{} has no effect here", name)), Status();
-    return invalid_argument(
-        fmt::format("--{} is neither a flag of etcd that FluxKV knows, nor one of 'fluxkv server'", name));
+  Status take(const std::string& name, const std::string& value) {
+    const EtcdFlag* const flag = find_etcd_flag(name);
+    if (flag == nullptr && is_own_setting(settings_, name)) return settings_.set_flag(name, value), Status();
+    if (flag == nullptr)
+      return refuse_at_first(fmt::format("--{} is neither a flag of etcd, nor one of 'fluxkv server'", name));
+    if (flag->kind == Kind::kRenamed) return set_unless_usual(std::string(flag->text), value), Status();
+    if (flag->kind == Kind::kHarmless)
+      notes_.harmless.push_back(fmt::format("etcd's --{} has no effect here: {}", name, flag->text));
+    if (flag->kind == Kind::kHarmless || flag->kind == Kind::kTranslated || value == "false") return {};
+    const auto is_idle = [&](std::string_view each) {
+      return std::ranges::contains(split_list(flag->idle_values), each);
+    };
+    if (std::ranges::all_of(split_list(value), is_idle)) return {};
+    std::string why = fmt::format("FluxKV does not take etcd's --{}; {}", name, flag->text);
+    return flag->kind == Kind::kRefused ? invalid_argument(std::move(why)) : refuse_at_first(std::move(why));
+  }
+
+  // For its limits and times, etcd takes 0 for the usual value.
+  void set_unless_usual(const std::string& setting, const std::string& value) {
+    const bool is_usual = value.empty() || parse_duration(value) == Micros(0);
+    const bool is_amount = setting.starts_with("etcd-") && !setting.starts_with("etcd-door-");
+    if (!is_usual || !is_amount) settings_.set_flag(setting, value);
+  }
+
+  void set_doors() {
+    std::string urls = get("listen-client-urls", "127.0.0.1:2379");
+    if (const std::string more = get("listen-client-http-urls"); !more.empty()) urls += "," + more;
+    settings_.set_flag("listen-etcd", urls);
+    settings_.set_flag("etcd-door-cert-users", get("client-cert-auth", "no"));
+    settings_.set_flag("etcd-member-changes", "yes");
+    if (!get("peer-cert-file").empty()) settings_.set_flag("peer-tls-host-certs", "yes");
+    if (const std::string quota = get("quota-backend-bytes"); !quota.empty() && !quota.starts_with('-'))
+      settings_.set_flag("etcd-quota", quota);
+  }
+
+  void set_log() {
+    if (const std::string level = get("log-level"); !level.empty())
+      settings_.set_flag("log-level", level == "panic" || level == "dpanic" || level == "fatal" ? "error" : level);
+    if (const std::string format = get("log-format"); !format.empty())
+      settings_.set_flag("log-format", format == "console" ? "text" : format);
+  }
+
+  // The nodes sign tokens with the store's own secret. Of a JWT, only its fixed end can matter to a client.
+  Status set_tokens() {
+    const std::string token = get("auth-token", "simple"), seconds = get("auth-token-ttl");
+    const std::vector<std::string_view> options = split_list(token);
+    if (!seconds.empty()) set_unless_usual("etcd-token-ttl", seconds + (parse_whole_number(seconds) ? "s" : ""));
+    if (options.empty() || options.front() == "simple") return {};
+    if (options.front() != "jwt") return refuse_at_first("--auth-token is neither simple nor jwt");
+    const auto ttl = std::ranges::find_if(options, [](std::string_view each) { return each.starts_with("ttl="); });
+    settings_.set_flag("etcd-token-ttl", ttl != options.end() ? std::string(ttl->substr(4)) : "5m");
+    settings_.set_flag("etcd-token-renewal", "no");
+    notes_.harmless.emplace_back(
+        "the keys of etcd's --auth-token are not used: tokens are no JWTs, but end as those do");
+    return {};
   }
 
   Result<env::Address> peer_address(const char* flag, const std::string& otherwise) const {
@@ -209,6 +207,7 @@ class FlagTranslation {
     for (const std::string_view member : split_list(members)) {
       if (!member.starts_with(get("name") + "=")) others.push_back(member.substr(member.find('=') + 1));
     }
+    if (others.empty() && has_data_) return {};
     if (others.empty())
       return invalid_argument("--initial-cluster-state existing needs other members in --initial-cluster");
     settings_.set_flag("join", fmt::format("{}", fmt::join(others, ",")));
@@ -228,14 +227,21 @@ class FlagTranslation {
 
   EtcdFlags flags_;
   Settings& settings_;
+  EtcdFlagNotes& notes_;
+  bool has_data_ = false;
 };
 
 }  // namespace
 
-Result<std::vector<std::string>> read_etcd_flags(const std::vector<std::string>& arguments, char** environment,
-                                                 Settings& settings) {
-  FLUX_TRY(EtcdFlags flags, given_flags(arguments, environment));
-  return FlagTranslation(std::move(flags), settings).run();
+Result<EtcdFlagNotes> read_etcd_flags(const std::vector<std::string>& arguments, char** environment,
+                                      Settings& settings) {
+  EtcdFlagNotes notes;
+  EtcdFlags given;
+  add_variables(environment, given, notes);
+  FLUX_RETURN_IF_ERROR(add_arguments(arguments, given));
+  FLUX_TRY(EtcdFlags flags, with_config_file(given, notes));
+  FLUX_RETURN_IF_ERROR(FlagTranslation(std::move(flags), settings, notes).run());
+  return notes;
 }
 
 Status keep_other_doors_private(Settings& settings) {
@@ -252,10 +258,17 @@ Status keep_other_doors_private(Settings& settings) {
 }
 
 std::string etcd_flags_text() {
-  std::string text = "Takes these flags of etcd, also as ETCD_* variables:\n";
-  for (const auto& [flag, setting] : kRenamedFlags) text += fmt::format("  --{}\n", flag);
-  for (const std::string_view flag : kTranslatedFlags) text += fmt::format("  --{}\n", flag);
-  return text + "It ignores etcd's tuning with a note, and takes all settings of 'fluxkv server', too.";
+  std::string taken = "Takes these flags of etcd, also as ETCD_* variables:\n";
+  std::string harmless = "These have no effect, and the log says so:\n";
+  std::string refused = "These are refused:\n";
+  for (const EtcdFlag& flag : etcd_flag_table()) {
+    if (flag.kind == Kind::kRenamed || flag.kind == Kind::kTranslated) {
+      taken += fmt::format("  --{}\n", flag.name);
+    } else {
+      (flag.kind == Kind::kHarmless ? harmless : refused) += fmt::format("  --{}: {}\n", flag.name, flag.text);
+    }
+  }
+  return taken + harmless + refused + "It takes all settings of 'fluxkv server', too.";
 }
 
 }  // namespace flux::main

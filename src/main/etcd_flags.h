@@ -8,9 +8,15 @@
 
 namespace flux::main {
 
-// Sets the flags of `settings`, which are a server's. Returns notes for the log, about flags without an effect.
-Result<std::vector<std::string>> read_etcd_flags(const std::vector<std::string>& arguments, char** environment,
-                                                 Settings& settings);
+// For the log, once it is configured.
+struct EtcdFlagNotes {
+  std::vector<std::string> harmless;
+  std::vector<std::string> warnings;
+};
+
+// Sets the flags of `settings`, which are a server's.
+Result<EtcdFlagNotes> read_etcd_flags(const std::vector<std::string>& arguments, char** environment,
+                                      Settings& settings);
 
 // A server that stands in for etcd cannot go without its RESP and HTTP doors. This gives them ports of loopback, and
 // closes gRPC, unless a setting says otherwise. Call it when the settings are complete.

@@ -78,8 +78,8 @@ int serve_until_signal(NodeProcess& process, Signals& signals, const std::string
 
 // `etcd_flags`: those of `fluxkv etcd`.
 int run_server(Settings& settings, const std::vector<std::string>* etcd_flags = nullptr) {
-  const Result<std::vector<std::string>> notes =
-      etcd_flags != nullptr ? read_etcd_flags(*etcd_flags, environ, settings) : std::vector<std::string>();
+  const Result<EtcdFlagNotes> notes =
+      etcd_flags != nullptr ? read_etcd_flags(*etcd_flags, environ, settings) : EtcdFlagNotes();
   if (!notes.ok()) return fail(kExitUsage, notes.status());
   Result<ServerOptions> options =
       read_options(settings, etcd_flags != nullptr ? options_in_place_of_etcd : options_with_stored_settings);
@@ -95,7 +95,8 @@ int run_server(Settings& settings, const std::vector<std::string>* etcd_flags = 
                               .has_password = !listen.password_file.empty()};
   if (!options->insecure) options->process.node.exposure = check_exposure(addresses, protection);
   begin_log(options->log, options->process.node.name, settings);
-  for (const std::string& note : *notes) log::info("{}", note);
+  for (const std::string& note : notes->harmless) log::info("{}", note);
+  for (const std::string& warning : notes->warnings) log::warn("{}", warning);
   warn_if_root_locks_out_owner(listen.node.data_dir);
 
   Signals signals(Signals::HangUp::kIsReported);

@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "base/text.h"
 #include "main/descriptors.h"
+#include "main/etcd_metrics.h"
 #include "main/heap.h"
 #include "main/live_settings.h"
 #include "main/node_settings.h"
@@ -405,23 +406,32 @@ Status NodeProcess::open_etcd_doors(const ProcessOptions& options, const std::ve
                                     size_t connections_max) {
   const EtcdDoors& wanted = options.etcd_doors;
   if (!wanted.doors.empty()) json_executor_ = std::make_unique<env::ThreadExecutor>("flux-json");
-  for (const auto& [address, keyspace] : wanted.doors) {
-    FLUX_TRY(auto door, server::etcd::Door::open(certificates_->etcd_network(), services,
-                                                 {.listen = address,
-                                                  .keyspace = keyspace,
-                                                  .tuning = wanted.tuning,
-                                                  .cluster = node_->identity().cluster.value() ^ fnv1a(keyspace),
-                                                  .node = node_->identity().node,
-                                                  .has_tls = options.tls.etcd.has_value(),
-                                                  .trusts_network = wanted.trusts_network,
-                                                  .connections_max = connections_max,
-                                                  .waiting_bytes = &waiting_bytes_,
-                                                  .hashing = login_executor_.get(),
-                                                  .converting = json_executor_.get()}));
-    log::info("etcd's API for {} at {}", keyspace, door->local().to_string());
-    etcd_.push_back(std::move(door));
+  const auto add_node_metrics = [this, metrics = std::make_shared<EtcdNodeMetrics>()](
+                                    server::http::MetricsBuilder& builder) { metrics->add(builder, node_->stats()); };
+  std::map<std::string, server::etcd::Door*> by_store;
+  for (const auto& [address, keyspace, has_tls] : wanted.doors) {
+    server::etcd::Door*& door = by_store[keyspace];
+    if (door == nullptr) {
+      etcd_.push_back(
+          server::etcd::Door::open(services, {.keyspace = keyspace,
+                                              .tuning = wanted.tuning,
+                                              .cluster = node_->identity().cluster.value() ^ fnv1a(keyspace),
+                                              .node = node_->identity().node,
+                                              .has_tls = wanted.advertised.at(keyspace).has_tls,
+                                              .peers_have_tls = options.tls.peers.has_value(),
+                                              .trusts_network = wanted.trusts_network,
+                                              .connections_max = connections_max,
+                                              .waiting_bytes = &waiting_bytes_,
+                                              .hashing = login_executor_.get(),
+                                              .converting = json_executor_.get(),
+                                              .add_node_metrics = add_node_metrics}));
+      door = etcd_.back().get();
+    }
+    FLUX_TRY(const env::Address local, door->serve(certificates_->etcd_network(has_tls), address, has_tls));
+    log::info("etcd's API for {} at {}", keyspace, local.to_string());
   }
-  for (const env::Address& address : wanted.pages) FLUX_RETURN_IF_ERROR(etcd_.front()->serve_pages(network_, address));
+  for (const EtcdDoors::Door& port : wanted.pages)
+    FLUX_RETURN_IF_ERROR(etcd_.front()->serve_pages(certificates_->etcd_network(port.has_tls), port.address));
   return {};
 }
 

@@ -227,6 +227,18 @@ std::vector<Setting> server_rows(ServerOptions& options) {
       {"peer-tls-cert", "FILE", "Certificate of this node for the other nodes; with it, nodes take TLS only", ""},
       {"peer-tls-key", "FILE", "Private key of --peer-tls-cert", ""},
       {"peer-tls-ca", "FILE", "Authority that signs the certificates of all nodes", ""},
+      {"peer-tls-host-certs", "yes|no",
+       "If --peer-tls-cert names no node, every certificate of a server that --peer-tls-ca has signed is that of a "
+       "node",
+       "no"},
+      {"peer-tls-allowed-names", "NAME,...", "A node that connects must have one of these common names; empty: any",
+       ""},
+      {"peer-tls-allowed-hosts", "NAME,...",
+       "A node that connects must have a certificate for one of these hosts; empty: any", ""},
+      {"tls-min-version", "1.2|1.3", "Oldest version of TLS at all ports", "1.2"},
+      {"tls-max-version", "1.2|1.3", "Newest version of TLS at all ports", "1.3"},
+      {"tls-ciphers", "NAME,...",
+       "Cipher suites of TLS 1.2 at all ports, by the names of IANA; empty: those with ECDHE and AEAD", ""},
       {"trace-collector", "URL",
        "Where traces of requests are sent (OTLP over HTTP or HTTPS), such as http://127.0.0.1:4318; default: "
        "OTEL_EXPORTER_OTLP_ENDPOINT",

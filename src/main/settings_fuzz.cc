@@ -7,6 +7,7 @@
 #include <cstdint>
 
 #include "main/command_line.h"
+#include "main/etcd_config_file.h"
 #include "main/server_options.h"
 
 namespace {
@@ -75,6 +76,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Settings all = flags;
   static_cast<void>(read_environment(all, input.environment).ok());
   static_cast<void>(all.read_text(input.file, "file").ok());
+  static_cast<void>(read_etcd_config(input.file, "file").ok());
   Settings again(server_settings());
   for (const Setting& setting : all.known()) {
     const Settings& source = flags.given(setting.name) ? flags : environment.given(setting.name) ? environment : file;
