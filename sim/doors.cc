@@ -62,14 +62,13 @@ Doors::~Doors() = default;
 
 void Doors::open_etcd(size_t host, NodeId node, env::Executor& hashing, Rng rng) {
   env::Network& network = static_cast<SimLoop*>(services().loop)->world().network();
-  etcd_ = server::etcd::Door::open(network, services_,
-                                   {.listen = address_of(host, Port::kEtcd),
-                                    .keyspace = kEtcdKeyspace,
-                                    .tuning = {.progress_interval = Millis(500)},
-                                    .node = node,
-                                    .hashing = &hashing,
-                                    .entropy = [rng]() mutable { return rng.next(); }})
-              .value();
+  etcd_ = server::etcd::Door::open(
+      services_, {.keyspace = kEtcdKeyspace,
+                  .tuning = {.progress_interval = Millis(500), .token_lifetime = Millis(3'000), .bcrypt_cost = 4},
+                  .node = node,
+                  .hashing = &hashing,
+                  .entropy = [rng]() mutable { return rng.next(); }});
+  FLUX_CHECK(etcd_->serve(network, address_of(host, Port::kEtcd), false).ok());
 }
 
 }  // namespace flux::sim

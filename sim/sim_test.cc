@@ -52,6 +52,7 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kEtcd, "check: the history of an etcd store"},
     {Feature::kEtcd, "check: a request for progress is answered"},
     {Feature::kEtcd, "check: a lease of etcd ends"},
+    {Feature::kEtcd, "check: the rights of a user of etcd"},
     {Feature::kSmallBudgets, "the clients of a node send and ask for more than it can hold"},
     {Feature::kSmallBudgets, "check: a reply that was read late is judged"},
     {Feature::kSmallBudgets, "check: a message to a slow subscriber is judged"},

@@ -1,5 +1,6 @@
 // The clients of an etcd store. All that they learn must agree with one history (etcd_record.h), no answer may be older
 // than one that came before its request, and no lease may end early. After a disaster the revision must have jumped.
+#include <etcd/services.pb.h>
 #include <fmt/core.h>
 
 #include "actors/cast.h"
@@ -21,7 +22,9 @@ struct KeySpan {
 class EtcdClient : public Actor {
  public:
   EtcdClient(Stage& stage, Rng rng, std::shared_ptr<EtcdRecord> record)
-      : Actor(stage, Role::kClient, rng), record_(std::move(record)) {}
+      : Actor(stage, Role::kClient, rng), record_(std::move(record)) {
+    if (record_->has_logins) connection_.use_login("root");
+  }
 
  protected:
   std::string some_key() { return fmt::format("k{}{}", rng_.below(3), rng_.below(8)); }
@@ -84,11 +87,14 @@ class EtcdRecorder final : public EtcdClient {
     request.mutable_create_request()->set_start_revision(record_->through() + 1);
     request.mutable_create_request()->set_prev_kv(true);
     const int64_t known = record_->seen;
+    connection_.want_leader(true);
     connection_.open("Watch/Watch", request);
+    connection_.want_leader(false);
     const MonoTime until = now() + Millis(2'000);
     while (const auto response =
                now() < until ? connection_.next<etcdpb::WatchResponse>(Millis(1'000)) : std::nullopt) {
-      if (!note(response->header().revision(), known)) break;
+      if (!note(response->header().revision(), response->created() ? known : 0)) break;
+      if (response->created() && connection_.has_lost_token(response->cancel_reason())) break;
       if (response->canceled())
         report("etcd: a watcher is cancelled ahead of all compactions: " + response->ShortDebugString());
       for (auto first = response->events().begin(); first != response->events().end();) {
@@ -259,7 +265,8 @@ class EtcdUser final : public EtcdClient {
   std::map<std::string, int64_t> revisions_;
 };
 
-// Has several watchers on one stream, stalls, and asks for progress.
+// Has several watchers on one stream, stalls, and asks for progress. On its next stream, it resumes one of them after
+// the revision in its last header, as some clients do.
 class EtcdWatcher final : public EtcdClient {
  public:
   using EtcdClient::EtcdClient;
@@ -275,8 +282,12 @@ class EtcdWatcher final : public EtcdClient {
 
   void step() override {
     if (!rest(Millis(0), Millis(300)) || has_jumped()) return;
+    const Watched last = watched_.empty() ? Watched() : watched_.begin()->second;
     watched_.clear();
-    connection_.open("Watch/Watch", new_watcher());
+    // Without a quorum, the others get what their node has.
+    connection_.want_leader(wants_leader_ = rng_.chance(0.5));
+    connection_.open("Watch/Watch",
+                     last.is_created && rng_.chance(0.5) ? watcher_of(last.keys, last.next) : new_watcher());
     for (const MonoTime until = now() + Millis(rng_.between(500, 6'000));
          now() < until && !connection_.has_ended() && !is_cancelled();) {
       etcdpb::WatchRequest progress;
@@ -293,7 +304,11 @@ class EtcdWatcher final : public EtcdClient {
   etcdpb::WatchRequest new_watcher() {
     const int64_t start =
         rng_.chance(0.4) ? 0 : std::max<int64_t>(record_->seen + 3 - static_cast<int64_t>(rng_.below(40)), 1);
-    const Watched& watched = watched_[++last_id_] = {some_keys(), start, record_->seen};
+    return watcher_of(some_keys(), start);
+  }
+
+  etcdpb::WatchRequest watcher_of(const KeySpan& keys, int64_t start) {
+    const Watched& watched = watched_[++last_id_] = {keys, start, wants_leader_ ? record_->seen : 0};
     etcdpb::WatchRequest request;
     etcdpb::WatchCreateRequest& create = *request.mutable_create_request();
     watched.keys.select(create);
@@ -305,6 +320,7 @@ class EtcdWatcher final : public EtcdClient {
   bool take(const etcdpb::WatchResponse& response) {
     const int64_t revision = response.header().revision();
     if (!note(revision, 0)) return false;
+    if (response.created() && connection_.has_lost_token(response.cancel_reason())) return false;
     if (response.watch_id() == -1) {
       FLUX_PROBE("check: a request for progress is answered");
       for (auto& [id, watched] : watched_) {
@@ -327,8 +343,7 @@ class EtcdWatcher final : public EtcdClient {
       watched_.erase(found);
     } else {
       std::ranges::copy(response.events(), std::back_inserter(watched.fragments));
-      const int64_t through = watched.fragments.empty() ? revision : watched.fragments.back().kv().mod_revision();
-      if (!response.fragment()) advance(watched, std::exchange(watched.fragments, {}), through);
+      if (!response.fragment()) advance(watched, std::exchange(watched.fragments, {}), revision);
     }
     return true;
   }
@@ -352,6 +367,7 @@ class EtcdWatcher final : public EtcdClient {
 
   std::map<int64_t, Watched> watched_;
   int64_t last_id_ = 0;
+  bool wants_leader_ = false;
 };
 
 // Holds a key by a lease, renews that for a while, and looks when the key goes.
@@ -396,11 +412,68 @@ class EtcdLeaseHolder final : public EtcdClient {
   MonoTime renewed_;
 };
 
+// Turns logins on. Then it gives a user the right to a key and takes it away, and the user tries each state at any
+// node.
+class EtcdAdministrator final : public EtcdClient {
+ public:
+  using EtcdClient::EtcdClient;
+
+ private:
+  void prepare() override {
+    const auto insist_on = [&](std::string_view method, const google::protobuf::MessageLite& request) {
+      insist(method, [&] {
+        return ann_.call<etcdpb::HeaderResponse>(method, request) || ann_.error().message.ends_with("already exists") ||
+               ann_.error().message.ends_with("is empty");
+      });
+    };
+    for (const char* const name : {"root", "ann"}) {
+      etcdpb::AuthUserAddRequest user;
+      etcdpb::AuthRoleAddRequest role;
+      etcdpb::AuthUserGrantRoleRequest grant;
+      user.set_name(name), user.set_password(name), role.set_name(name), grant.set_user(name), grant.set_role(name);
+      insist_on("Auth/UserAdd", user), insist_on("Auth/RoleAdd", role), insist_on("Auth/UserGrantRole", grant);
+    }
+    insist_on("Auth/AuthEnable", etcdpb::EmptyRequest());
+    ann_.use_login("ann");
+  }
+
+  // A change whose outcome is unknown may still happen, so each step has a key of its own.
+  void step() override {
+    if (!rest(Millis(0), Millis(1'000))) return;
+    const std::string key = fmt::format("p{}", ++steps_);
+    try_put(key, false);
+    etcdpb::AuthRoleGrantPermissionRequest grant;
+    grant.set_name("ann"), grant.mutable_perm()->set_key(key),
+        grant.mutable_perm()->set_permtype(etcdpb::Permission::WRITE);
+    if (!ask<etcdpb::HeaderResponse>("Auth/RoleGrantPermission", grant)) return;
+    try_put(key, true);
+    etcdpb::AuthRoleRevokePermissionRequest revoke;
+    revoke.set_role("ann"), revoke.set_key(key);
+    if (ask<etcdpb::HeaderResponse>("Auth/RoleRevokePermission", revoke)) try_put(key, false);
+  }
+
+  void try_put(const std::string& key, bool has_right) {
+    etcdpb::PutRequest put;
+    put.set_key(key);
+    const bool has_put = ann_.call<etcdpb::PutResponse>("KV/Put", put).has_value();
+    if (!has_put && ann_.error().code != rpc::Code::kPermissionDenied) return;
+    FLUX_PROBE("check: the rights of a user of etcd");
+    if (has_put != has_right) report(has_put ? "etcd: a user writes without a right" : "etcd: a right is denied");
+  }
+
+  EtcdConnection ann_{*this, rng_.fork()};
+  uint64_t steps_ = 0;
+};
+
 }  // namespace
 
 void add_etcd_clients(Stage& stage, Rng rng, Actors& actors) {
   const auto record =
       std::make_shared<EtcdRecord>([&stage](std::string problem) { stage.cluster.report(std::move(problem)); });
+  // Before an upgrade there is no store, and a disaster may take the users away.
+  record->has_logins =
+      rng.chance(0.5) && !stage.features.has(Feature::kUpgrade) && !stage.features.has(Feature::kDisaster);
+  if (record->has_logins) actors.push_back(std::make_unique<EtcdAdministrator>(stage, rng.fork(), record));
   actors.push_back(std::make_unique<EtcdRecorder>(stage, rng.fork(), record));
   for (int i = 0; i < 2; ++i) {
     actors.push_back(std::make_unique<EtcdUser>(stage, rng.fork(), record));

@@ -24,6 +24,12 @@ class EtcdConnection {
   }
   // Sends the requests in one packet. Returns the response of each that has succeeded.
   std::vector<std::optional<std::string>> call_together(std::string_view method, std::vector<std::string> requests);
+  // From now on, calls log in first if they have no token. The password is the name.
+  void use_login(std::string user) { user_ = std::move(user); }
+  // Takes the text of an error. Returns whether it is that the token has ended; the next call then logs in again.
+  bool has_lost_token(std::string_view error);
+  // For the next calls.
+  void want_leader(bool wants) { wants_leader_ = wants; }
   const rpc::CallStatus& error() const { return error_; }
   // The host that was called last.
   size_t server() const { return server_; }
@@ -52,6 +58,8 @@ class EtcdConnection {
   };
   // Now and then, and after an outage, the next call goes to another node.
   void choose_door(std::string_view method);
+  // Logs in if need be.
+  rpc::Metadata metadata_for(std::string_view method);
   std::optional<std::string> next_message(Micros patience);
 
   Actor& actor_;
@@ -65,6 +73,9 @@ class EtcdConnection {
   rpc::CallStatus error_;
   size_t server_ = 0;
   bool must_move_ = true;
+  bool wants_leader_ = false;
+  std::string user_;
+  std::string token_;
 };
 
 }  // namespace flux::sim

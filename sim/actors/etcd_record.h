@@ -31,6 +31,7 @@ class EtcdRecord {
   // The highest revision that any client has got, and the highest at which one has asked for a compaction.
   int64_t seen = 1;
   int64_t compacted = 0;
+  bool has_logins = false;  // from before the first step
 
  private:
   struct Revision {
