@@ -135,7 +135,8 @@ class FlagTranslation {
     if (flag->kind == Kind::kRenamed) return set_unless_usual(std::string(flag->text), value), Status();
     if (flag->kind == Kind::kHarmless)
       notes_.harmless.push_back(fmt::format("etcd's --{} has no effect here: {}", name, flag->text));
-    if (flag->kind == Kind::kHarmless || flag->kind == Kind::kTranslated || value == "false") return {};
+    if (flag->kind == Kind::kHarmless || flag->kind == Kind::kTranslated || !parse_switch(value).value_or(true))
+      return {};
     const auto is_idle = [&](std::string_view each) {
       return std::ranges::contains(split_list(flag->idle_values), each);
     };

@@ -161,7 +161,7 @@ client-transport-security:
   client-cert-auth: true
   trusted-ca-file: {member.dir}/ca.crt
   allowed-hostname: [app.test]
-  auto-tls: false
+  auto-tls: False
 cipher-suites: [TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305, TLS_AES_128_GCM_SHA256]
 tls-min-version: 'TLS1.2'
 tls-max-version: 'TLS1.2'
