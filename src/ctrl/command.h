@@ -442,7 +442,7 @@ struct PromoteMember {
   static void fields(auto& self, auto& io) { io(self.node); }
 };
 
-// Takes the replicas of a node away, and then removes it. Keyspaces get fewer copies if too few voters remain.
+// Drains a node for its removal. Unlike with DrainNode, keyspaces get fewer copies if too few voters remain.
 struct RemoveMember {
   NodeId node;
   static void fields(auto& self, auto& io) { io(self.node); }

@@ -22,7 +22,8 @@ def restored(file):
 def work(client, chance, steps):
     leases = [client.grant(ID=chance.randrange(-2**63, 2**63), TTL=chance.randrange(900, 9_000)).ID for _ in range(3)]
     for _ in range(steps):
-        keys = sorted({b"%c/%d" % (chance.choice(b"\0ak\xff"), chance.randrange(300)) for _ in range(chance.randrange(9))})
+        keys = sorted({b"%c/%d" % (chance.choice(b"\0ak\xff"), chance.randrange(300))
+                       for _ in range(chance.randrange(9))})
         if keys and chance.random() < 0.1:
             client.delete(key=keys[0], range_end=keys[0] + b"\xff")
             continue
@@ -37,7 +38,8 @@ def contents(client, compacted):
     with client.watch() as watch:
         watch.create(**ALL, start_revision=compacted + 1, prev_kv=False)
         events = watch.events_through(revision) if revision > compacted else []
-    lists = [list(client.range(**ALL, revision=each).kvs) for each in (compacted, (compacted + revision) // 2, revision)]
+    lists = [list(client.range(**ALL, revision=each).kvs)
+             for each in (compacted, (compacted + revision) // 2, revision)]
     leases = {lease.ID: client.time_to_live(ID=lease.ID, keys=True) for lease in client.leases().leases}
     assert compacted == 1 or "compacted" in refusal(client.range, key=b"k", revision=compacted - 1)[1]
     return revision, events, lists, {number: (each.grantedTTL, sorted(each.keys)) for number, each in leases.items()}
@@ -135,7 +137,8 @@ def test_a_damaged_file_changes_nothing():
         def with_checksum(body):
             return body + hashlib.sha256(body).digest()
         for broken, advice in ((pages, "no checksum"), (whole[:-1], "damaged"), (whole[:20], "damaged"),
-                               (whole[:9000] + b"?" + whole[9001:], "damaged"), (with_checksum(pages[:16384]), "cut off"),
+                               (whole[:9000] + b"?" + whole[9001:], "damaged"),
+                               (with_checksum(pages[:16384]), "cut off"),
                                (with_checksum(pages[:8192] + bytes(len(pages) - 8192)), "damaged")):
             file.write_bytes(broken)
             assert advice in cluster.ctl("import", "--store", "default", str(file), ok=False)

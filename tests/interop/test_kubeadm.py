@@ -1,4 +1,4 @@
-"""kubeadm grows a stacked etcd from one member to three, and replaces one. Its manifests and certificates are unchanged,
+"""kubeadm grows a stacked etcd from one member to three, and replaces one. Its manifests and certificates stay,
 but run `fluxkv etcd`. Each host is a network namespace with a folder as its root, and the test plays its kubelet.
 
 It needs the rights of root.
@@ -49,7 +49,8 @@ class Host(Service):
         self.manifest = self.dir / "etc/kubernetes/manifests/etcd.yaml"
         for folder in (f"{PKI}/etcd", "var/lib", "tmp"):
             (self.dir / folder).mkdir(parents=True)
-        self.holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep 3600"], stdout=subprocess.PIPE)
+        self.holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep 3600"],
+                                       stdout=subprocess.PIPE)
         self.holder.stdout.readline()
         self.inside = ["nsenter", f"--net=/proc/{self.holder.pid}/ns/net"]
         ip(f"link add {self.name} type veth peer name eth0 netns {self.holder.pid}",
