@@ -208,7 +208,8 @@ std::vector<PeerStatus> Core::peers(MonoTime now) const {
                      .recently_active = is_heard(peer, now),
                      .lacks_little = lacks_little(peer, now),
                      .applied = peer.applied,
-                     .is_silent = is_silent(peer, now)});
+                     .is_silent = is_silent(peer, now),
+                     .heard = peer.heard});
   }
   return peers;
 }

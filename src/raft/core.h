@@ -69,6 +69,7 @@ struct PeerStatus {
   bool lacks_little = false;  // see Options::learner_promote_lag
   Index applied;              // 0: it does not tell
   bool is_silent = false;     // not recently active, although it has had the time to answer this leader
+  MonoTime heard = {};        // when its last answer came
 
   bool has_caught_up() const { return recently_active && state == ProgressState::kReplicate && lacks_little; }
 };

@@ -36,7 +36,8 @@ std::string_view name_of(raft::ConfigStepKind kind) {
 
 }  // namespace
 
-bool can_do_without(const Replica& leader, NodeId gone, MonoTime now, NodeId joins, Index must_have) {
+bool can_do_without(const Replica& leader, NodeId gone, MonoTime now, NodeId joins, Index must_have,
+                    MonoTime heard_since) {
   raft::NodeSet left = leader.core().membership().voters;
   if (joins != kNobody) left.insert(joins);
   const std::vector<raft::PeerStatus> peers = leader.core().peers(now);
@@ -45,9 +46,10 @@ bool can_do_without(const Replica& leader, NodeId gone, MonoTime now, NodeId joi
   for (const NodeId voter : left) {
     if (voter == gone) continue;
     ++voters;
-    const bool active = voter == leader.core().id() || std::any_of(peers.begin(), peers.end(), [&](const auto& peer) {
-                          return peer.id == voter && peer.recently_active && peer.match >= must_have;
-                        });
+    const bool active =
+        voter == leader.core().id() || std::any_of(peers.begin(), peers.end(), [&](const auto& peer) {
+          return peer.id == voter && peer.recently_active && peer.match >= must_have && peer.heard >= heard_since;
+        });
     heard += active ? 1 : 0;
   }
   return voters > 0 && heard >= voters / 2 + 1;
@@ -173,7 +175,8 @@ void MemberChanger::change_replica(const ctrl::ChangeMembers& wanted) {
   // The next leader removes this node. But if this node is the only voter, it removes itself in the same change that
   // adds the new one.
   if (remove == core.id() && membership.voters.size() > 1) return leave_to_next_leader();
-  if (membership.is_voter(remove) && !can_do_without(replica_, remove, now, swaps ? add : kNobody)) {
+  // A voter that has just died still counts as active, and the smaller group could not even undo the change.
+  if (membership.is_voter(remove) && !can_do_without(replica_, remove, now, swaps ? add : kNobody, {}, begun_at_)) {
     return blocked(
         fmt::format("node {} cannot leave group {}: the group would lose its quorum, because other nodes of it "
                     "do not answer. Start or connect them.",
@@ -253,6 +256,7 @@ void MemberChanger::snapshot_failed(NodeId to, const Status& why) {
 void MemberChanger::begin(const ctrl::ChangeMembers& wanted) {
   if (wanted == current_) return;
   current_ = wanted;
+  begun_at_ = host_.loop().now();
   trouble_ = {};
   missing_ = UINT64_MAX;
 }

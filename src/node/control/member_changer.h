@@ -19,9 +19,10 @@
 namespace flux::node {
 
 // Whether a group could commit without this voter. It can if enough of the other voters have answered the leader
-// recently, and have its log up to `must_have`. `joins` is the node that becomes a voter in the same change; kNobody:
-// none.
-bool can_do_without(const Replica& leader, NodeId voter, MonoTime now, NodeId joins = kNobody, Index must_have = {});
+// recently and not before `heard_since`, and have its log up to `must_have`. `joins` is the node that becomes a voter
+// in the same change; kNobody: none.
+bool can_do_without(const Replica& leader, NodeId voter, MonoTime now, NodeId joins = kNobody, Index must_have = {},
+                    MonoTime heard_since = {});
 
 class MemberChanger {
  public:
@@ -80,6 +81,7 @@ class MemberChanger {
   MonoTime report_not_before_;
   MonoTime leave_not_before_;
   ctrl::ChangeMembers current_;    // the step that this node works on, or worked on last
+  MonoTime begun_at_;              // when this node took up that step
   Trouble trouble_;                // of that step
   uint64_t missing_ = UINT64_MAX;  // the fewest entries that its learner has lacked so far
   Lifetime lifetime_;
