@@ -124,6 +124,12 @@ bool changes_replicas(const api::PlanView& plan) {
          });
 }
 
+// status_of() would call a change that waits for another one a lost leader.
+rpc::CallStatus refusal_of_change(const Status& status) {
+  if (status.code() != ErrorCode::kUnavailable) return status_of(status);
+  return Error{rpc::Code::kUnavailable, status.message()};
+}
+
 void change_member(const CallPtr& call, api::MemberChange change, std::function<void(const Status&)> done) {
   call->context().services.admin->change_member(
       change,
@@ -195,7 +201,7 @@ void promote(const CallPtr& call, const etcdpb::MemberRequest&, const api::Clust
   if (!std::ranges::contains(group_of(now, of_store).learners, id)) return call->fail(errors::kLearnerNotReady);
   change_member(call, {api::MemberChange::Kind::kPromote, id}, [call, await](const Status& status) {
     if (status.ok() || status.code() == ErrorCode::kAlreadyExists) return await();
-    call->fail(status.code() == ErrorCode::kPrecondition ? errors::kLearnerNotReady : status_of(status));
+    call->fail(status.code() == ErrorCode::kPrecondition ? errors::kLearnerNotReady : refusal_of_change(status));
   });
 }
 
@@ -215,8 +221,7 @@ void remove_drained(const CallPtr& call, NodeId id) {
 }
 
 // A node that is removed learns no more of the controller, so it loses its votes first.
-void remove_member(const CallPtr& call, const etcdpb::MemberRequest&, const api::ClusterView& now,
-                   const api::NodeView& node) {
+void drain_member(const CallPtr& call, const api::ClusterView& now, const api::NodeView& node) {
   const NodeId id = node.record.id;
   const auto is_drained = [id](const api::ClusterView& cluster) {
     return std::ranges::none_of(cluster.plans, changes_replicas) &&
@@ -227,8 +232,33 @@ void remove_member(const CallPtr& call, const etcdpb::MemberRequest&, const api:
   change_member(call, {api::MemberChange::Kind::kRemove, id}, [call, await](const Status& status) {
     if (status.ok()) return await();
     if (status.code() == ErrorCode::kNotFound) return call->fail(errors::kMemberNotFound);
-    call->fail(status.code() == ErrorCode::kPrecondition ? errors::kTooFewMembers : status_of(status));
+    call->fail(status.code() == ErrorCode::kPrecondition ? errors::kTooFewMembers : refusal_of_change(status));
   });
+}
+
+bool is_stuck_change(const api::PlanView& plan) {
+  const auto waits = [](const api::StepView& step) { return step.phase != "done" && !step.reason.empty(); };
+  return (plan.kind == "change_role" || plan.kind == "drain_node") && changes_replicas(plan) &&
+         std::ranges::any_of(plan.steps, waits);
+}
+
+// A promotion or a removal that waits for a dead member would keep that member from being removed, and etcd's API has
+// no call that gives it up.
+void remove_member(const CallPtr& call, const etcdpb::MemberRequest&, const api::ClusterView& now,
+                   const api::NodeView& node) {
+  const auto stuck = std::ranges::find_if(now.plans, is_stuck_change);
+  if (stuck == now.plans.end() || !node.silent || node.state == "draining") return drain_member(call, now, node);
+  const auto has_ended = [id = stuck->id](const api::ClusterView& cluster) {
+    const auto plan = std::ranges::find(cluster.plans, id, &api::PlanView::id);
+    return plan == cluster.plans.end() || (plan->state != "running" && plan->state != "cancelling");
+  };
+  const auto go_on = [call, node](const api::ClusterView& cluster) { drain_member(call, cluster, node); };
+  Context& context = call->context();
+  context.services.admin->change_cluster({.request = api::ControlPlan{stuck->id, "cancel"}},
+                                         context.lifetime.guard([=](const api::ClusterReply& reply) {
+                                           if (!reply.status.ok()) return call->fail(refusal_of_change(reply.status));
+                                           await_change(call, has_ended, go_on);
+                                         }));
 }
 
 void update(const CallPtr& call, const etcdpb::MemberRequest& request, const api::ClusterView& now,
