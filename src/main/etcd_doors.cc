@@ -87,11 +87,10 @@ Result<server::etcd::store::Retention> retention_of(const Settings& settings) {
 }  // namespace
 
 Result<std::optional<tls::ContextOptions>> etcd_door_tls(const Settings& settings) {
-  constexpr std::pair<const char*, const char*> kNeeded[] = {{"etcd-door-cert", "etcd-door-key"},
-                                                             {"etcd-door-key", "etcd-door-cert"},
-                                                             {"etcd-door-ca", "etcd-door-cert"},
-                                                             {"etcd-door-cert-hosts", "etcd-door-ca"},
-                                                             {"listen-etcd-metrics", "listen-etcd"}};
+  constexpr std::pair<const char*, const char*> kNeeded[] = {
+      {"etcd-door-cert", "etcd-door-key"},      {"etcd-door-key", "etcd-door-cert"},
+      {"etcd-door-ca", "etcd-door-cert"},       {"etcd-door-cert-hosts", "etcd-door-ca"},
+      {"etcd-door-cert-names", "etcd-door-ca"}, {"listen-etcd-metrics", "listen-etcd"}};
   for (const auto& [name, needed] : kNeeded) {
     if (!settings.get(name).empty() && settings.get(needed).empty())
       return invalid_argument(fmt::format("--{} is given without --{}", name, needed));
@@ -106,6 +105,7 @@ Result<std::optional<tls::ContextOptions>> etcd_door_tls(const Settings& setting
       .authorities = {settings.get("etcd-door-ca"), "--etcd-door-ca"},
       .of_clients = checks_clients ? tls::ClientCertificates::kRequired : tls::ClientCertificates::kIgnored,
       .names_clients = checks_clients && names_clients,
+      .allowed_names = names_in(settings, "etcd-door-cert-names"),
       .allowed_hosts = names_in(settings, "etcd-door-cert-hosts"),
       .protocols = std::move(protocols)});
 }
@@ -137,6 +137,8 @@ std::vector<Setting> with_etcd_door_settings(std::vector<Setting> settings, Etcd
        "yes"},
       {"etcd-door-cert-hosts", "NAME,...",
        "The certificate of a client of etcd must be for one of these hosts; empty: any", ""},
+      {"etcd-door-cert-names", "NAME,...",
+       "The certificate of a client of etcd must have one of these common names; empty: any", ""},
       {"etcd-door-hosts", "NAME,...", "Hosts that HTTP requests to --listen-etcd may name without TLS; empty or *: any",
        ""},
       switch_row("etcd-door-json", tuning.serves_json, "Serve etcd's API also as JSON"),

@@ -32,6 +32,7 @@ constexpr EtcdFlag kFlags[] = {
     {"cert-file", kRenamed, "etcd-door-cert"},
     {"key-file", kRenamed, "etcd-door-key"},
     {"trusted-ca-file", kRenamed, "etcd-door-ca"},
+    {"client-cert-allowed-cn", kRenamed, "etcd-door-cert-names"},  // etcd has it only in its file
     {"client-cert-allowed-hostname", kRenamed, "etcd-door-cert-hosts"},
     {"peer-cert-file", kRenamed, "peer-tls-cert"},
     {"peer-key-file", kRenamed, "peer-tls-key"},

@@ -6,6 +6,8 @@ import socket
 import ssl
 import subprocess
 
+import grpc
+
 from cluster import BIN, Cluster, free_ports, http, wait_for
 from etcd_api import Client, etcdctl, refusal
 from services import Service
@@ -145,6 +147,7 @@ def test_a_configuration_file_has_tls_beside_plain_text():
     crt, key = certificate(member.dir, "server", "serverAuth")
     certificate(member.dir, "app", "clientAuth", "DNS:app.test")
     certificate(member.dir, "other", "clientAuth", "DNS:other.test")
+    certificate(member.dir, "unlisted", "clientAuth", "DNS:app.test")
     text = f"""# a comment
 name: 'm'
 data-dir: {member.dir}/own
@@ -161,6 +164,7 @@ client-transport-security:
   client-cert-auth: true
   trusted-ca-file: {member.dir}/ca.crt
   allowed-hostname: [app.test]
+  allowed-cn: [app, other]
   auto-tls: False
 cipher-suites: [TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305, TLS_AES_128_GCM_SHA256]
 tls-min-version: 'TLS1.2'
@@ -191,6 +195,7 @@ tls-max-version: 'TLS1.2'
             http("GET", member.port, "/metrics")[1])
         assert handshake() == "ECDHE-RSA-AES256-GCM-SHA384" and not handshake(ciphers="ECDHE-RSA-AES128-GCM-SHA256")
         assert not handshake(version=ssl.TLSVersion.TLSv1_3) and not handshake("other")
+        assert not handshake("unlisted")
         assert (member.dir / "own").exists() and "--name is ignored" in (member.dir / "log").read_text()
 
 
@@ -252,6 +257,48 @@ def test_members_join_and_leave_as_installers_have_them():
         assert len(clients[0].everything()) == 2_002 and refusal(clients[0].remove, ID=ids[0])[0] == 9
         never = clients[0].add_member(peerURLs=["https://127.0.0.1:1"]).member.ID
         assert [each.name for each in clients[0].remove(ID=never).members] == ["m0"]
+
+
+@contextlib.contextmanager
+def grown_from_one(learners):
+    """Yields members, their clients and their ids. `learners` tells of each later member whether it is one."""
+    with contextlib.ExitStack() as stack:
+        first = Member("folder")
+        stack.callback(first.__exit__)
+        members = [HostMember(f"m{number}", first.dir) for number in range(1 + len(learners))]
+        wait_serving(stack.enter_context(members[0]))
+        clients = [Client(member.port) for member in members]
+        ids = [clients[0].status().header.member_id]
+        for member, is_learner in zip(members[1:], learners):
+            ids.append(member.add(clients[0], is_learner))
+            wait_serving(stack.enter_context(member))
+            if not is_learner:
+                wait_for("its votes", lambda: clients[0].begin("promote", ID=ids[-1]).exception())
+        yield members, clients, ids
+
+
+def test_the_removal_of_a_live_member_just_after_a_death_leaves_the_quorum():
+    with grown_from_one([False, False]) as (members, clients, ids):
+        leader = ids.index(clients[0].status().leader)
+        dead, live = (each for each in range(3) if each != leader)
+        members[dead].end()
+        mistake = clients[leader].begin("remove", ID=ids[live])
+        with contextlib.suppress(grpc.FutureTimeoutError):
+            mistake.exception(timeout=3)
+        insist(clients[leader].put, key=b"after the mistake")
+        assert [each.ID for each in insist(clients[leader].remove, ID=ids[dead]).members] == sorted(
+            (ids[leader], ids[live]))
+        insist(clients[live].put, key=b"after the repair")
+
+
+def test_a_learner_that_dies_before_its_promotion_can_be_removed():
+    with grown_from_one([True]) as (members, clients, ids):
+        members[1].end()
+        promotion = clients[0].begin("promote", ID=ids[1])
+        with contextlib.suppress(grpc.FutureTimeoutError):
+            promotion.exception(timeout=3)
+        assert [each.ID for each in insist(clients[0].remove, ID=ids[1]).members] == ids[:1]
+        insist(clients[0].put, key=b"alone")
 
 
 def test_the_certificate_of_a_client_or_of_another_name_makes_no_member():
