@@ -109,6 +109,9 @@ Status EtcdDatabase::read_keys() {
       each.event.is_deletion() ? void(base_.erase(key)) : void(base_[key] = each.at);
     return {};
   }));
+  for (const auto& [key, lease] : leased) {
+    if (!leases_.contains(lease)) orphans_.insert(key);
+  }
   // These keys would never end.
   for (const auto& [key, lease] : leased) leases_.try_emplace(lease, server::etcd::kLeaseSecondsMin);
   return {};

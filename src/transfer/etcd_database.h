@@ -32,6 +32,8 @@ class EtcdDatabase {
   int64_t base_revision() const { return std::max<int64_t>(compacted_ - 1, 1); }
   // The seconds of each lease, by its id.
   const std::map<int64_t, int64_t>& leases() const { return leases_; }
+  // The keys whose lease the file lacks. leases() gives those leases the shortest time.
+  const std::set<std::string>& orphans() const { return orphans_; }
   // nullopt: there is no user and no role.
   const std::optional<server::etcd::Rules>& rules() const { return rules_; }
 
@@ -52,6 +54,7 @@ class EtcdDatabase {
   int64_t compacted_ = 1;
   absl::flat_hash_map<std::string, types::etcd::Moment> base_;  // the puts that hold at base_revision()
   std::map<int64_t, int64_t> leases_;
+  std::set<std::string> orphans_;
   std::optional<server::etcd::Rules> rules_;
 };
 

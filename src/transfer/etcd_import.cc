@@ -347,6 +347,11 @@ Status import_etcd_snapshot(const tool::Common& common, const std::string& file,
     return {ErrorCode::kPrecondition, "the store has an open import from another source; see --cancel"};
   FLUX_RETURN_IF_ERROR(database ? load_database(*database, *mapped, destination)
                                 : load_sections(body->substr(server::etcd::kSnapshotMagic.size()), destination));
+  if (database && !database->orphans().empty()) {
+    tell(common, "note",
+         fmt::format("The file lacks the leases of {} keys, which therefore end in a few seconds. The first is {}.",
+                     database->orphans().size(), api::key_text(*database->orphans().begin())));
+  }
   if (database)
     tell(common, "note",
          "If etcd has taken writes after this snapshot, run 'fluxctl etcd bump' before its clients come.");

@@ -148,3 +148,14 @@ def test_a_damaged_file_changes_nothing():
         assert "has keys" in cluster.ctl("import", "--store", "default", str(file), ok=False)
         assert "no etcd store" in cluster.ctl("export", "--store", "none", str(cluster.dir / "out"), ok=False)
         assert not subprocess.check_output(["find", cluster.dir, "-name", "out*", "-o", "-name", "fluxkv-export-*"])
+
+
+def test_an_import_names_the_keys_whose_lease_the_file_lacks():
+    with Etcd() as etcd, EtcdCluster(1) as cluster:
+        file, client = cluster.dir / "snapshot", Client(etcd.port)
+        client.put(key=b"orphan", value=b"value", lease=client.grant(ID=7, TTL=900).ID)
+        etcdctl(etcd.port, "snapshot", "save", file)
+        pages = file.read_bytes()[:-32].replace(b"value\x30\x07", b"value\x30\x08")
+        file.write_bytes(pages + hashlib.sha256(pages).digest())
+        told = cluster.ctl("import", "--store", "default", str(file))
+        assert "lacks the leases of 1 keys" in told and "orphan" in told
