@@ -12,8 +12,8 @@ import grpc
 import redis
 from etcd3gw.client import Etcd3Client
 
-from cluster import ROOT, free_ports, http, wait_for
-from etcd_api import ALL, Client, EtcdCluster, etcdctl, kv, prefix, refusal, services
+from cluster import ROOT, http, wait_for
+from etcd_api import ALL, EtcdCluster, etcdctl, kv, prefix, refusal, services
 from gateway import Gateway
 from pages import run_examples
 from services import Greeter

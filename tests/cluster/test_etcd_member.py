@@ -6,11 +6,14 @@ import re
 import threading
 import time
 
+import redis
+
 from cluster import http, wait_for
 from etcd_api import ALL, Client, EtcdCluster, etcdctl, prefix, refusal, services
 from test_etcd import insist
 from test_etcd_logins import with_logins
 from test_monitoring import Prometheus
+from test_scrub import spoil
 
 
 def follower_of(cluster):
@@ -20,7 +23,7 @@ def follower_of(cluster):
 
 def snapshot_of(client):
     stub = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot", None, services.SnapshotResponse.FromString)
-    return stub(b"", 120, client.metadata)
+    return stub(b"", 2 * client.seconds, client.metadata)
 
 
 def series(port, name, **labels):
@@ -99,6 +102,9 @@ def test_a_compaction_ends_no_snapshot_and_no_list():
 def test_a_survivor_gives_a_snapshot_a_hash_and_events():
     with EtcdCluster() as cluster, EtcdCluster(1) as new:
         node, file = follower_of(cluster), cluster.dir / "snapshot"
+        cluster.client(node).put(key=b"from the time before logins")
+        cluster.wait_converged()
+        redis.Redis("127.0.0.1", node.resp).save()
         with_logins(node.etcd)
         client = cluster.client(node).as_user("root", "r")
         client.fill(500, b"v" * 5_000)
@@ -113,7 +119,10 @@ def test_a_survivor_gives_a_snapshot_a_hash_and_events():
             assert [event.kv for event in watch.events_through(pairs[-1].mod_revision)] == pairs
         node.kill()
         node.start()
-        assert refusal(lambda: next(snapshot_of(client)))[0] == 14
+        wait_for("the replica", lambda: http("GET", node.etcd, "/health?serializable=true")[0] == 200)
+        stranger, timed_out_or_unavailable = cluster.client(node, seconds=1), (4, 14)
+        assert refusal(lambda: next(snapshot_of(stranger)))[0] in timed_out_or_unavailable
+        assert refusal(stranger.range, **ALL, serializable=True)[0] in timed_out_or_unavailable
         new.ctl("import", "--store", "default", str(file))
         assert new.client().as_user("root", "r").everything() == pairs
 
@@ -131,6 +140,8 @@ def test_many_logins_at_once_all_get_a_token():
         root.add_user(name="bob", hashedPassword=hashed)
         root.add_user(name="long", password="p" * 100)
         assert refusal(root.add_user, name="eve", hashedPassword="bm9uZQ==")[0] == 3
+        endless = base64.b64encode(base64.b64decode(hashed).replace(b"$04$", b"$31$"))
+        assert "cost" in refusal(root.add_user, name="eve", hashedPassword=endless)[1]
         assert client.authenticate(name="bob", password="his").token
         assert client.authenticate(name="long", password="p" * 100).token
         assert "authentication failed" in refusal(client.authenticate, name="long", password="p" * 99)[1]
@@ -276,3 +287,17 @@ def test_prometheus_raises_alerts_for_a_full_store_and_a_lost_leader():
             for node in cluster.nodes[1:]:
                 node.kill()
             wait_for("the alert of the survivor", lambda: "NoLeader" in firing(), 60)
+
+
+def test_replicas_that_differ_raise_the_alarm_corrupt():
+    with EtcdCluster(2) as cluster:
+        good, wrong = cluster.nodes
+        cluster.client().put(key=b"a", value=b"right value")
+        cluster.wait_converged()
+        spoil(cluster, wrong, {b"right value": b"wrong value"})
+        cluster.ctl("scrub", "now", "--wait", ok=False)
+        wait_for("the alarm", lambda: "CORRUPT" in etcdctl(wrong.etcd, "alarm", "list"))
+        assert http("GET", wrong.etcd, "/health") == (503, '{"health":"false","reason":"ALARM CORRUPT"}')
+        assert http("GET", wrong.etcd, "/readyz")[0] == 503
+        cluster.ctl("scrub", "repair", "--group", "1", "--trust", good.name, "--yes")
+        wait_for("the repair", lambda: http("GET", wrong.etcd, "/health")[0] == 200)

@@ -46,7 +46,13 @@ void handle_change_with_password(const CallPtr& call) {
   if (!request.password().empty() || request.hashedpassword().empty())
     return context.passwords.hash(call->exchange(), request.password(), has_bcrypt, store);
   std::string hash;
-  if (has_bcrypt && absl::Base64Unescape(request.hashedpassword(), &hash) && is_bcrypt_hash(hash)) return store(hash);
+  if (has_bcrypt && absl::Base64Unescape(request.hashedpassword(), &hash) && is_bcrypt_hash(hash)) {
+    // Each step doubles the time for which one login takes a thread that all doors share.
+    constexpr uint64_t kUsualCostMax = 15;
+    const uint64_t cost_max = std::max<uint64_t>(kUsualCostMax, context.options.tuning.bcrypt_cost);
+    if (bcrypt_cost_of(hash) <= cost_max) return store(hash);
+    return call->fail(Error{rpc::Code::kInvalidArgument, "the hashed password has a cost above --etcd-bcrypt-cost"});
+  }
   call->fail(Error{rpc::Code::kInvalidArgument, has_bcrypt ? "the hashed password is no hash of bcrypt in base64"
                                                            : "a hashed password needs 'fluxctl upgrade finalize'"});
 }

@@ -94,7 +94,10 @@ class Call final : public std::enable_shared_from_this<Call> {
   }
   // Keeps a compaction from freeing what ask_more() reads before this moment.
   void pin(store::Moment before);
-  void set_serializable(bool is) { freshness_ = is ? Freshness::kShown : Freshness::kLinearizable; }
+  // A replica that has started without a quorum may have rules that are long replaced, so it shows no key by them.
+  void set_serializable(bool is) {
+    freshness_ = is && context().facts.terms_seen > 0 ? Freshness::kShown : Freshness::kLinearizable;
+  }
   // For a request that needs no right.
   void ignore_rules() { rules_.reset(); }
   // Notes a change of the memory that the answer takes. Returns false if it has ended the call, for lack of room.

@@ -1,6 +1,7 @@
 // The methods of the service Maintenance that are about the store.
 #include <etcd/services.pb.h>
 
+#include "server/etcd/corruption.h"
 #include "server/etcd/methods.h"
 #include "server/etcd/snapshot.h"
 #include "server/etcd/space.h"
@@ -16,13 +17,17 @@ void handle_defragment(const CallPtr& call) {
 // The alarm only tells that puts lack space, and ends by itself. So it stays if a client disarms it too early.
 void answer_alarms(const CallPtr& call, bool was_full) {
   look_for_space(call->context(), [call, was_full] {
-    etcdpb::AlarmResponse response;
-    if (was_full || call->context().is_full()) {
-      etcdpb::AlarmMember& alarm = *response.add_alarms();
-      alarm.set_memberid(call->context().options.node.value());
-      alarm.set_alarm(etcdpb::NOSPACE);
-    }
-    call->answer(response);
+    look_for_corruption(call->context(), [call, was_full](bool is_corrupt) {
+      etcdpb::AlarmResponse response;
+      const auto add = [&](etcdpb::AlarmType type) {
+        etcdpb::AlarmMember& alarm = *response.add_alarms();
+        alarm.set_memberid(call->context().options.node.value());
+        alarm.set_alarm(type);
+      };
+      if (was_full || call->context().is_full()) add(etcdpb::NOSPACE);
+      if (is_corrupt) add(etcdpb::CORRUPT);
+      call->answer(response);
+    });
   });
 }
 

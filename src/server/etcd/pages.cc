@@ -7,6 +7,7 @@
 
 #include "api/errors.h"
 #include "api/upkeep.h"
+#include "server/etcd/corruption.h"
 #include "server/etcd/metrics.h"
 #include "server/etcd/space.h"
 
@@ -39,13 +40,17 @@ Page health_page(const std::string& reason) {
 void get_health(Context& context, const Words& query, Done done) {
   const bool is_local = std::ranges::contains(query, "serializable=true");
   const bool minds_space = !std::ranges::contains(query, "exclude=NOSPACE");
+  const bool minds_corruption = !std::ranges::contains(query, "exclude=CORRUPT");
   read_head(context, is_local, [=, &context, done = std::move(done)](const Outcome& outcome) mutable {
     if (!outcome.ok()) {
       const bool lacks_leader = !is_local && api::is_outage(outcome.error);
       return done(health_page(lacks_leader ? "RAFT NO LEADER" : "RANGE ERROR:" + outcome.status.message));
     }
     env::Task answer = [=, &context, done = std::move(done)]() mutable {
-      done(health_page(minds_space && context.is_full() ? "ALARM NOSPACE" : ""));
+      if (minds_space && context.is_full()) return done(health_page("ALARM NOSPACE"));
+      look_for_corruption(context, [minds_corruption, done = std::move(done)](bool is_corrupt) mutable {
+        done(health_page(minds_corruption && is_corrupt ? "ALARM CORRUPT" : ""));
+      });
     };
     minds_space && !is_local ? look_for_space(context, std::move(answer)) : answer();
   });
@@ -69,30 +74,23 @@ void check_read(Context& context, Checked done) {
 // A restart would help no node that waits for its store, or whose store is being imported.
 void check_runs(Context&, Checked done) { done({}); }
 
-template <std::string (*judge)(const api::NodeStatus&, GroupId)>
-void check_node(Context& context, Checked done) {
-  context.services.admin->status(
-      context.lifetime.guard([&context, done = std::move(done)](const api::NodeStatus& node) mutable {
-        done(judge(node, context.link.group()));
-      }));
+void check_replica(Context& context, Checked done) {
+  look_for_corruption(context, [done = std::move(done)](bool is_corrupt) mutable {
+    done(is_corrupt ? "alarm activated: CORRUPT" : "");
+  });
 }
 
-std::string judge_replicas(const api::NodeStatus& node, GroupId group) {
-  if (node.upkeep == nullptr) return {};
-  const auto scrub = node.upkeep->scrubs.find(group);
-  const bool differs = scrub != node.upkeep->scrubs.end() && scrub->second.wrong.contains(node.node_id);
-  return differs ? "alarm activated: CORRUPT" : "";
-}
-
-std::string judge_role(const api::NodeStatus& node, GroupId) {
-  return node.topology == nullptr || node.topology->votes(node.node_id) ? "" : "not supported for learner";
+void check_role(Context& context, Checked done) {
+  context.services.admin->status(context.lifetime.guard([done = std::move(done)](const api::NodeStatus& node) mutable {
+    done(node.topology == nullptr || node.topology->votes(node.node_id) ? "" : "not supported for learner");
+  }));
 }
 
 constexpr Check kLiveChecks[] = {{"serializable_read", check_runs}};
-constexpr Check kReadyChecks[] = {{"data_corruption", check_node<judge_replicas>},
+constexpr Check kReadyChecks[] = {{"data_corruption", check_replica},
                                   {"serializable_read", check_read<true>},
                                   {"linearizable_read", check_read<false>},
-                                  {"non_learner", check_node<judge_role>}};
+                                  {"non_learner", check_role}};
 
 struct CheckRun {
   std::deque<Check> checks;

@@ -45,6 +45,8 @@ bool is_bcrypt_hash(std::string_view hash) {
          hash[3] == '$' && is_digit(4) && is_digit(5) && hash[6] == '$';
 }
 
+uint64_t bcrypt_cost_of(std::string_view hash) { return static_cast<uint64_t>((hash[4] - '0') * 10 + hash[5] - '0'); }
+
 void Passwords::hash(ExchangePtr exchange, std::string password, bool allows_bcrypt,
                      std::function<void(std::string)> done) {
   // bcrypt would see only the beginning of the others.

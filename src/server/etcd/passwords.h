@@ -11,6 +11,8 @@
 namespace flux::server::etcd {
 
 bool is_bcrypt_hash(std::string_view hash);
+// REQUIRES: is_bcrypt_hash(hash).
+uint64_t bcrypt_cost_of(std::string_view hash);
 
 // Hashes outside the loop, one password after the other. Belongs to one loop.
 class Passwords {
