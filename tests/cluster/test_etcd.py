@@ -478,7 +478,7 @@ def test_no_other_door_touches_a_store():
                 body = [{"bytes_base64": base64.b64encode(word).decode()} for word in words]
                 assert http("POST", node.http, f"/command?keyspace={store}", body)[0] >= 400, call
         rows = re.findall(r'"(etcd\.[a-z-]+)"', (ROOT / "src/types/etcd/etcd_commands.cc").read_text())
-        assert len(rows) == 21 and all(isinstance(over_grpc(stub)(row.encode(), b"store"), Error) for row in rows)
+        assert len(rows) == 23 and all(isinstance(over_grpc(stub)(row.encode(), b"store"), Error) for row in rows)
         assert all(isinstance(resp(row.encode(), b"store"), Error) for row in rows)
         for path in ("/kv", "/kv/store", "/type/store", "/watch", "/indexes"):
             assert http("GET", node.http, f"{path}?keyspace={store}")[0] >= 400, path
