@@ -133,8 +133,12 @@ bool QuotaGuard::is_near_step() const {
 }
 
 void QuotaGuard::forget_growth() {
+  const bool is_in_memory = !replica_.install && !replica_.state_machine().engine().reads_disk();
   for (const auto& [id, growth] : std::exchange(growths_, {})) {
-    if (is_ahead_) meters_[id].stepped_at = {};
+    Meter& meter = meters_[id];
+    // Batches that each stay below a step would add up for as long as the meter pauses. A scan has pause_factor().
+    if (is_in_memory) meter.written += growth.amount.bytes;
+    if (is_ahead_ || (is_in_memory && meter.written >= growth.step.bytes / 8)) meter.stepped_at = {};
   }
   is_ahead_ = false;
 }
