@@ -1,4 +1,4 @@
-// What the loops of one door share. Any thread.
+// Facts are what the loops of one door share. Any thread may use them.
 #pragma once
 
 #include <atomic>
