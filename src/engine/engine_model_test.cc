@@ -301,6 +301,25 @@ TEST(SavePoint, costs_memory_only_for_the_keys_that_change) {
   EXPECT_EQ(kept->bytes(), 0U);
 }
 
+TEST(SavePoint, a_replaced_value_counts_while_the_pass_holds_it) {
+  const auto kept = std::make_shared<MemoryMeter>();
+  const std::unique_ptr<Engine> engine = make_memory_engine({});
+  const auto put = [&](std::string_view key, char letter) {
+    Batch batch;
+    batch.put(Family::kData, key, std::string(4_MiB, letter));
+    ASSERT_TRUE(engine->write(std::move(batch)).ok());
+  };
+  put("key", 'a');
+  const std::unique_ptr<SnapshotSource> source = engine->snapshot_to_save(kept);
+  const std::unique_ptr<Iterator> pass = source->all_of(Family::kData);
+  for (const char letter : {'b', 'c'}) put("key", letter), put("kept by nobody", letter);
+  EXPECT_EQ(kept->bytes() / 1_MiB, 4U);
+  EXPECT_EQ(pass->value().front(), 'a');
+  pass->next();
+  EXPECT_FALSE(pass->valid());
+  EXPECT_EQ(kept->bytes(), 0U);
+}
+
 // S10: the same history gives the same state, with every engine and every seed.
 TEST(EnginesAgree, S10_engines_agree) {
   Engines memory(Kind::kMemory);

@@ -56,33 +56,39 @@ Status SnapshotWriter::add(Family family, std::string_view key, std::string_view
 #endif
   Encoder encoder(chunk_);
   encoder.bytes(key);
-  encoder.bytes(value);
   chunk_records_ += 1;
   info_.records[static_cast<size_t>(family)] += 1;
   info_.content_bytes += key.size() + value.size();
+  // A large value ends its chunk anyway. Two copies of it would take the memory that large requests wait for.
+  if (value.size() >= kChunkBytes) return encoder.varint(value.size()), close_chunk(value);
+  encoder.bytes(value);
   return chunk_.size() >= portion(kChunkBytes, 256) ? close_chunk() : Status();
 }
 
-Status SnapshotWriter::close_chunk() {
+Status SnapshotWriter::close_chunk(std::string_view tail) {
   if (chunk_records_ == 0) return {};
-  FLUX_RETURN_IF_ERROR(write_frame(FrameKind::kChunk, family_, chunk_));
+  FLUX_RETURN_IF_ERROR(write_frame(FrameKind::kChunk, family_, chunk_, tail));
   info_.chunks += 1;
   chunk_.clear();
   chunk_records_ = 0;
   return {};
 }
 
-Status SnapshotWriter::write_frame(FrameKind kind, Family family, std::string_view payload) {
+Status SnapshotWriter::write_frame(FrameKind kind, Family family, std::string_view payload, std::string_view tail) {
   FrameHeader header{.kind = kind,
                      .family = family,
                      .number = next_number_++,
                      .record_count = kind == FrameKind::kChunk ? chunk_records_ : 0,
                      .previous_crc = previous_crc_};
-  const std::string frame = encode_frame(header, payload);
-  if (out_ != nullptr) out_->append(frame);
-  if (out_ == nullptr) FLUX_RETURN_IF_ERROR(file_->write_at(info_.file_bytes, frame));
-  info_.file_bytes += frame.size();
+  FLUX_RETURN_IF_ERROR(write(encode_frame(header, payload, tail)));
   previous_crc_ = header.crc;
+  return tail.empty() ? Status() : write(tail);
+}
+
+Status SnapshotWriter::write(std::string_view bytes) {
+  if (out_ != nullptr) out_->append(bytes);
+  if (out_ == nullptr) FLUX_RETURN_IF_ERROR(file_->write_at(info_.file_bytes, bytes));
+  info_.file_bytes += bytes.size();
   return {};
 }
 

@@ -30,8 +30,10 @@ class SnapshotWriter {
 
  private:
   SnapshotWriter(env::Fs* fs, std::string dir, std::string name);
-  Status write_frame(FrameKind kind, Family family, std::string_view payload);
-  Status close_chunk();
+  Status write_frame(FrameKind kind, Family family, std::string_view payload, std::string_view tail = {});
+  Status write(std::string_view bytes);
+  // `tail`: the last bytes of the chunk, which chunk_ lacks.
+  Status close_chunk(std::string_view tail = {});
   std::string temporary_path() const;
 
   env::Fs* const fs_;  // null: the bytes go to out_

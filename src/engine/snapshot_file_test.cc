@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include "base/codec.h"
 #include "engine/memory/memory_engine.h"
 #include "env/testing/fake_fs.h"
 
@@ -51,6 +52,20 @@ TEST_F(SnapshotFileTest, golden_bytes) {
 }
 
 // F28.
+TEST_F(SnapshotFileTest, a_large_value_has_the_frame_of_any_other) {
+  const std::string large(2 * kChunkBytes, 'v');
+  ASSERT_TRUE(save(*engine(1, large), "m").ok());
+  FrameHeader head{.kind = FrameKind::kHeader};
+  std::string expected = encode_frame(head, encode_snapshot_meta("m")), records;
+  Encoder encoder(records);
+  encoder.bytes("k0");
+  encoder.bytes(large);
+  FrameHeader chunk{.kind = FrameKind::kChunk, .number = 1, .record_count = 1, .previous_crc = head.crc};
+  expected += encode_frame(chunk, records);
+  EXPECT_TRUE(fs.contents("snap/s").starts_with(expected));
+  EXPECT_EQ(meta_of(), "m");
+}
+
 TEST_F(SnapshotFileTest, F28_every_flipped_bit_is_found) {
   ASSERT_TRUE(save(*engine(40), "meta").ok());
   const uint64_t bits = fs.contents("snap/s").size() * 8;

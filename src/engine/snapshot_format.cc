@@ -10,9 +10,9 @@ constexpr uint32_t kFrameMagic = 0x5358'4C46;  // "FLXS"
 
 }  // namespace
 
-std::string encode_frame(FrameHeader& header, std::string_view payload) {
-  FLUX_CHECK(payload.size() <= kFramePayloadBytesMax);
-  header.payload_bytes = static_cast<uint32_t>(payload.size());
+std::string encode_frame(FrameHeader& header, std::string_view payload, std::string_view tail) {
+  FLUX_CHECK(payload.size() + tail.size() <= kFramePayloadBytesMax);
+  header.payload_bytes = static_cast<uint32_t>(payload.size() + tail.size());
   std::string out;
   out.reserve(kFrameHeaderBytes + payload.size());
   Encoder encoder(out);
@@ -27,7 +27,7 @@ std::string encode_frame(FrameHeader& header, std::string_view payload) {
   encoder.u32(header.previous_crc);
   encoder.u32(0);
   encoder.raw(payload);
-  header.crc = crc32c(std::string_view(out).substr(8));
+  header.crc = crc32c(tail, crc32c(std::string_view(out).substr(8)));
   put_fixed_at<uint32_t>(&out[4], header.crc);
   return out;
 }

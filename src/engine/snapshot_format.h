@@ -66,8 +66,9 @@ struct SnapshotInfo {
   bool operator==(const SnapshotInfo&) const = default;
 };
 
-// Returns the encoded frame. Sets header.payload_bytes and header.crc.
-std::string encode_frame(FrameHeader& header, std::string_view payload);
+// Returns the encoded frame. Sets header.payload_bytes and header.crc. `tail` is a further part of the payload, which
+// the caller writes behind the result.
+std::string encode_frame(FrameHeader& header, std::string_view payload, std::string_view tail = {});
 // Decodes the first 32 bytes of a frame. Does not check the crc. nullopt if they are not a frame header.
 std::optional<FrameHeader> decode_frame_header(std::string_view bytes);
 bool frame_crc_matches(std::string_view header_bytes, std::string_view payload);

@@ -93,11 +93,27 @@ const Root& SavePoint::root_of(Family family) const {
 
 void SavePoint::keep(Family family, std::string_view key) {
   OfFamily& own = families_[static_cast<size_t>(family)];
+  if (is_in_hand(family, key)) return count_in_hand(family, key);
   if (!own.watches(key)) return;
   const auto [place, is_new] = own.old_values.try_emplace(std::string(key));
   if (!is_new) return;
   if (std::string_view value; tables_[static_cast<size_t>(family)].get(key, value)) place->second.emplace(value);
   kept_->add(bytes_of(place->first, place->second));
+}
+
+bool SavePoint::is_in_hand(Family family, std::string_view key) const {
+  const std::optional<std::string>& end = families_[static_cast<size_t>(family)].unread_from;
+  return in_hand_.family == family && key >= in_hand_.low && (!end || key < *end);
+}
+
+// The leaf of the pass has the old value, so no copy is needed.
+void SavePoint::count_in_hand(Family family, std::string_view key) {
+  const auto [place, is_new] = in_hand_.changed_keys.emplace(key);
+  if (!is_new) return;
+  size_t bytes = bytes_of(*place, std::nullopt);
+  if (std::string_view value; tables_[static_cast<size_t>(family)].get(key, value)) bytes += value.size();
+  in_hand_.kept_bytes += bytes;
+  kept_->add(bytes);
 }
 
 void SavePoint::keep_range(Family family, std::string_view low, std::string_view high) {
@@ -162,15 +178,18 @@ bool SavePoint::take_next(Family family, Stretch& stretch, OldValues& old_values
   OfFamily& own = families_[static_cast<size_t>(family)];
   Cow<Root> read_through;  // is freed without the mutex
   const std::lock_guard lock(mutex_);
+  kept_->subtract(std::exchange(in_hand_, {}).kept_bytes);
   if (!own.unread_from) return false;
   stretch = stretch_from(family, *own.unread_from);
+  in_hand_.family = family;
+  in_hand_.low = stretch.low;
   auto end = own.old_values.begin();
   for (; end != own.old_values.end() && is_within(end->first, {}, stretch.high); ++end) {
     if (old_values.size() == portion(kOldValuesAtOnce, 4)) {
       stretch.high = end->first;
       break;
     }
-    kept_->subtract(bytes_of(end->first, end->second));
+    in_hand_.kept_bytes += bytes_of(end->first, end->second);
     old_values.emplace_back(end->first, std::move(end->second));
   }
   own.old_values.erase(own.old_values.begin(), end);
@@ -187,6 +206,7 @@ void SavePoint::drop_all() {
   for (OfFamily& each : dropped) each.unread_from.reset();
   std::unique_lock lock(mutex_);
   families_.swap(dropped);
+  kept_->subtract(std::exchange(in_hand_, {}).kept_bytes);
   lock.unlock();
   for (const OfFamily& each : dropped) {
     for (const auto& [key, value] : each.old_values) kept_->subtract(bytes_of(key, value));

@@ -8,6 +8,7 @@
 #pragma once
 
 #include <absl/container/btree_map.h>
+#include <absl/container/btree_set.h>
 
 #include <array>
 #include <atomic>
@@ -64,9 +65,19 @@ class SavePoint {
     }
   };
 
+  // The stretch that the pass is saving. Its old values stay in memory until the pass takes the next one.
+  struct InHand {
+    std::optional<Family> family;
+    std::string low;
+    absl::btree_set<std::string, std::less<>> changed_keys;
+    size_t kept_bytes = 0;
+  };
+
   static size_t bytes_of(const std::string& key, const OldValue& value);
   const Root& root_of(Family family) const;
   Stretch stretch_from(Family family, std::string low) const;
+  bool is_in_hand(Family family, std::string_view key) const;
+  void count_in_hand(Family family, std::string_view key);
   void keep_leaves(Family family, std::string low, std::string_view high);
   // Returns false at the end of the family.
   bool take_next(Family family, Stretch& stretch, OldValues& old_values);
@@ -76,8 +87,9 @@ class SavePoint {
   const std::shared_ptr<MemoryMeter> of_tables_;  // outlives the leaves
   const std::shared_ptr<MemoryMeter> kept_;
   std::atomic<bool> has_ended_ = false;
-  std::mutex mutex_;  // guards families_, and the tables against changes
+  std::mutex mutex_;  // guards the members below, and the tables against changes
   std::array<OfFamily, kFamilyCount> families_;
+  InHand in_hand_;
 };
 
 }  // namespace flux::engine
