@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <memory>
+#include <ranges>
 #include <utility>
 #include <variant>
 
@@ -9,6 +10,7 @@
 #include "api/read_codec.h"
 #include "api/request_memory.h"
 #include "kv/collection_format.h"
+#include "types/table.h"
 
 namespace flux::kv {
 namespace {
@@ -16,6 +18,8 @@ namespace {
 // Of a span, and of the changes of a script.
 constexpr size_t kRehearsedBytesMax = 256_KiB;
 constexpr size_t kRehearsedValueBytesMax = 64_KiB;
+// The loop cuts the slices.
+constexpr size_t kSlicedBytesMax = 1_MiB;
 
 class Limited final : types::WorkMeter::Supervisor {
  public:
@@ -40,6 +44,52 @@ bool reads_parts(api::Aspect aspect) {
 template <typename... Kinds>
 bool is_any_of(const api::Command& command) {
   return (std::holds_alternative<Kinds>(command) || ...);
+}
+
+using TakeCommand = absl::FunctionRef<void(const api::Command&)>;
+
+std::vector<std::string> slices_of_list(std::string_view list) {
+  if (list.size() > kSlicedBytesMax) return {};
+  const Result<api::Strings> all = api::read_strings(list);
+  if (!all.ok()) return {};
+  std::vector<std::string> slices;
+  for (const auto some : *all | std::views::chunk(types::slice_size(all->size())))
+    slices.push_back(api::write_strings(some));
+  return slices;
+}
+
+std::vector<std::string> slices_of_arguments(const api::Operation& operation) {
+  const types::Row* const row = types::find_row(operation.number);
+  if (row == nullptr || row->slices == nullptr || operation.arguments.size() > kSlicedBytesMax) return {};
+  return row->slices(operation.arguments);
+}
+
+void for_each_slice(const api::Look& look, TakeCommand take) {
+  if (look.query.aspect == api::Aspect::kHashGet) {
+    for (const std::string& names : slices_of_list(look.query.arguments))
+      take(api::Look{look.key, {api::Aspect::kHashGet, names}});
+  }
+  if (look.query.aspect != api::Aspect::kOperation) return;
+  const Result<api::Operation> whole = types::operation_of(look.query.arguments, {});
+  if (!whole.ok()) return;
+  for (const std::string& arguments : slices_of_arguments(*whole)) {
+    const std::string query = types::query_of({whole->number, whole->traits, {}, arguments});
+    take(api::Look{look.key, {api::Aspect::kOperation, query}});
+  }
+}
+
+// Visits nothing unless the command names its elements.
+void for_each_slice(const api::Command& command, TakeCommand take) {
+  if (const auto* const look = std::get_if<api::Look>(&command)) {
+    for_each_slice(*look, take);
+  } else if (const auto* const put = std::get_if<api::HashPut>(&command)) {
+    for (const std::string& pairs : slices_of_list(put->pairs)) take(api::HashPut{put->key, pairs, put->only_new});
+  } else if (const auto* const erase = std::get_if<api::HashDelete>(&command)) {
+    for (const std::string& names : slices_of_list(erase->names)) take(api::HashDelete{erase->key, names});
+  } else if (const auto* const whole = std::get_if<api::Operation>(&command)) {
+    for (const std::string& arguments : slices_of_arguments(*whole))
+      take(api::Operation{whole->number, whole->traits, whole->keys, arguments});
+  }
 }
 
 // Returns a rehearsal that lets `work` use a state with the clock of `base`, whose draft lies on the snapshot.
@@ -113,8 +163,20 @@ class RehearsedScripts final : private Evaluator, private ScriptRun {
 bool may_read_parts(const api::Command& command) {
   if (const auto* const look = std::get_if<api::Look>(&command)) return reads_parts(look->query.aspect);
   return is_any_of<api::HashPut, api::HashDelete, api::HashIncrement, api::Operation, api::Append, api::SetRange,
-                   api::SetBits, api::CombineBits, api::Copy, api::Delete, api::ExpireDue>(command) &&
-         api::carried_bytes(command) <= kRehearsedValueBytesMax;
+                   api::SetBits, api::CombineBits, api::Copy, api::Delete, api::ExpireDue>(command);
+}
+
+std::vector<std::string> requests_to_rehearse(api::KeyspaceRef keyspace, const api::Command& command) {
+  std::vector<std::string> requests;
+  const auto take = [&](const api::Command& each) {
+    if (api::carried_bytes(each) > kRehearsedValueBytesMax) return;
+    std::string request;
+    if (api::append_request(request, {.commands = {&each, 1}, .keyspace = keyspace}).ok())
+      requests.push_back(std::move(request));
+  };
+  for_each_slice(command, take);
+  if (requests.empty()) take(command);
+  return requests;
 }
 
 Rehearsal rehearse_command(StateMachine& base, std::string request, RehearsalLimit limit) {

@@ -8,6 +8,7 @@
 #include <absl/functional/any_invocable.h>
 
 #include <string>
+#include <vector>
 
 #include "kv/script_run.h"
 #include "kv/state_machine.h"
@@ -22,7 +23,10 @@ using RehearsalLimit = absl::AnyInvocable<bool(uint64_t steps)>;
 
 // Whether the command may read parts, and can be rehearsed.
 bool may_read_parts(const api::Command& command);
-// `request` is encoded, and has one such command.
+// Returns the encoded requests that stand for such a command. If it names many elements, each request has a slice of
+// them, so that several threads can wait for their parts. There is none if the command carries too much.
+std::vector<std::string> requests_to_rehearse(api::KeyspaceRef keyspace, const api::Command& command);
+// `request` is one of those.
 Rehearsal rehearse_command(StateMachine& base, std::string request, RehearsalLimit limit);
 
 // Calls `run` at most once, on the thread of the rehearsal. The environment decides when the scripts stop.

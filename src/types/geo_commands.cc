@@ -60,6 +60,7 @@ struct PlacesAdd {
     }
     return add;
   }
+  auto& named() { return places; }
   void run(Keys& keys, Answer& answer) const {
     SortedSet& set = keys.open<SortedSet>(0);
     uint64_t added = 0, changed = 0;
@@ -79,6 +80,7 @@ struct PlacesGet {
   Words members;
   static void fields(auto& self, auto& io) { io(self.members); }
   static PlacesGet parse(Args& args) { return args.key(), PlacesGet{args.rest()}; }
+  auto& named() { return members; }
   void run(Keys& keys, Answer& answer) const {
     const SortedSet& set = keys.open<SortedSet>(0);
     answer.array(members.size());

@@ -76,6 +76,7 @@ struct HashGetDelete {
   static void fields(auto& self, auto& io) { io(self.names); }
   static HashGetDelete parse(Args& args) { return args.key(), HashGetDelete{parse_fields(args)}; }
   uint64_t elements() const { return names.size(); }
+  auto& named() { return names; }
   void run(Keys& keys, Answer& answer) const {
     Hash& hash = open_hash(keys, names);
     const std::set<std::string_view> found = answer_values(keys, hash, names, true, answer);
@@ -98,6 +99,7 @@ struct HashGetExpire {
   }
   uint64_t elements() const { return names.size(); }
   Reach reach() const { return {.writes = time || persists}; }
+  auto& named() { return names; }
   void run(Keys& keys, Answer& answer) const {
     Hash& hash = open_hash(keys, names);
     const WallMillis deadline = time ? time->deadline(keys.now()) : kNever;
@@ -125,6 +127,7 @@ struct HashSetExpire {
     set.pairs = parse_fields(args, 2);
     return set;
   }
+  auto& named() { return pairs; }
   void run(Keys& keys, Answer& answer) const {
     bool is_allowed = of_key.allows(keys.type(0).has_value());
     Hash& hash = open_hash(keys, pairs, 2);
@@ -183,6 +186,7 @@ struct HashExpire {
   bool allows(WallMillis old, WallMillis deadline) const {
     return of_deadline.allows(old != kNever) && (!only_later || deadline > old) && (!only_earlier || deadline < old);
   }
+  auto& named() { return names; }
   void run(Keys& keys, Answer& answer) const {
     Hash& hash = open_hash(keys, names);
     DeadlineChanges changes(keys, hash);
@@ -204,6 +208,7 @@ struct HashPersist {
   static void fields(auto& self, auto& io) { io(self.names); }
   static HashPersist parse(Args& args) { return args.key(), HashPersist{parse_fields(args)}; }
   uint64_t elements() const { return names.size(); }
+  auto& named() { return names; }
   void run(Keys& keys, Answer& answer) const {
     Hash& hash = open_hash(keys, names);
     DeadlineChanges changes(keys, hash);
@@ -230,6 +235,7 @@ struct HashTimes {
             .in_seconds = unit == kSecondsFromNow || unit == kSecondsUnix,
             .names = parse_fields(args)};
   }
+  auto& named() { return names; }
   void run(Keys& keys, Answer& answer) const {
     const Hash& hash = open_hash(keys, names);
     const WallMillis origin = now ? std::max(*now, keys.now()) : WallMillis(0);

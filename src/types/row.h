@@ -7,11 +7,14 @@
 //   void run(Keys& keys, Answer& answer) const   on every replica, with the same result
 //   uint64_t elements() const                    how many it takes at most; needed with Work::kSome
 //   Reach reach() const                          only if its arguments decide that
+//   auto& named()                                only if it finds each of any number of elements by itself
 //
 // run() gets any fields that can be decoded, also those that parse() would never return.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
+#include <ranges>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -75,6 +78,8 @@ struct Row {
   // For kAll, if the arguments tell: the elements that it visits in a collection of this size.
   uint64_t (*elements_among)(std::string_view arguments, uint64_t size) = nullptr;
   Reach (*reach)(std::string_view arguments) = nullptr;
+  // If the command names its elements: the arguments of commands that each name some of them (slice_size()).
+  std::vector<std::string> (*slices)(std::string_view arguments) = nullptr;
   // Empty if the arguments are malformed.
   std::vector<Shown> (*show)(std::string_view arguments) = nullptr;
   std::string_view syntax = {};  // of the words after the name (commands/syntax.h)
@@ -92,6 +97,22 @@ bool decode_arguments(std::string_view arguments, T& command) {
   FieldReader reader(decoder);
   reader(command);
   return decoder.done();
+}
+
+// How many of its words or elements go into each slice of a command. The number is even, so pairs stay together.
+constexpr size_t slice_size(size_t all) { return std::max<size_t>(16, (all + 511) / 512 * 2); }
+
+template <typename T>
+std::vector<std::string> slices_of(std::string_view arguments) {
+  T command;
+  if (!decode_arguments(arguments, command)) return {};
+  const auto all = std::move(command.named());
+  std::vector<std::string> slices;
+  for (const auto some : all | std::views::chunk(slice_size(all.size()))) {
+    command.named().assign(some.begin(), some.end());
+    append_fields<T>(slices.emplace_back(), command);
+  }
+  return slices;
 }
 
 // `parse`: for a command that has the effect of T with other words.
@@ -130,6 +151,7 @@ Row row(ClusterVersion version, uint16_t number, std::string_view name, int arit
       return decode_arguments(arguments, command) ? command.reach() : Reach();
     };
   }
+  if constexpr (requires(T& command) { command.named(); }) made.slices = slices_of<T>;
   return made;
 }
 

@@ -12,6 +12,7 @@ struct SetChange {
   Words members;
   static void fields(auto& self, auto& io) { io(self.members); }
   static SetChange parse(Args& args) { return args.key(), SetChange{args.rest()}; }
+  auto& named() { return members; }
   void run(Keys& keys, Answer& answer) const {
     Set& set = keys.open<Set>(0);
     const auto changed =
@@ -26,6 +27,7 @@ struct SetHas {
   Words members;
   static void fields(auto& self, auto& io) { io(self.members); }
   static SetHas parse(Args& args) { return args.key(), SetHas{args.rest()}; }
+  auto& named() { return members; }
   void run(Keys& keys, Answer& answer) const {
     const Set& set = keys.open<Set>(0);
     if (as_array || members.size() != 1) answer.array(members.size());

@@ -39,6 +39,7 @@ struct SortedAdd {
     }
     return add;
   }
+  auto& named() { return members; }
   void run(Keys& keys, Answer& answer) const {
     SortedSet& set = keys.open<SortedSet>(0);
     uint64_t added = 0, changed = 0;
@@ -64,6 +65,7 @@ struct SortedRemove {
   Words members;
   static void fields(auto& self, auto& io) { io(self.members); }
   static SortedRemove parse(Args& args) { return args.key(), SortedRemove{args.rest()}; }
+  auto& named() { return members; }
   void run(Keys& keys, Answer& answer) const {
     SortedSet& set = keys.open<SortedSet>(0);
     const auto removed = std::ranges::count_if(members, [&](std::string_view each) { return set.remove(each); });
@@ -81,6 +83,7 @@ struct SortedScores {
   Words members;
   static void fields(auto& self, auto& io) { io(self.members); }
   static SortedScores parse(Args& args) { return args.key(), SortedScores{args.rest()}; }
+  auto& named() { return members; }
   void run(Keys& keys, Answer& answer) const {
     const SortedSet& set = keys.open<SortedSet>(0);
     if (as_array || members.size() != 1) answer.array(members.size());

@@ -310,6 +310,7 @@ struct StreamDelete {
   Several<StreamId> ids;
   static void fields(auto& self, auto& io) { io(self.ids); }
   static StreamDelete parse(Args& args) { return args.key(), StreamDelete{parse_ids(args)}; }
+  auto& named() { return ids; }
   void run(Keys& keys, Answer& answer) const {
     Stream& stream = keys.open<Stream>(0);
     const auto deleted = std::ranges::count_if(ids, [&](StreamId id) { return stream.erase(id); });

@@ -95,6 +95,7 @@ struct Acknowledge {
   Several<StreamId> ids;
   static void fields(auto& self, auto& io) { io(self.group, self.ids); }
   static Acknowledge parse(Args& args) { return args.key(), Acknowledge{args.word(), parse_ids(args)}; }
+  auto& named() { return ids; }
   void run(Keys& keys, Answer& answer) const {
     Stream& stream = keys.open<Stream>(0);
     const auto count =
@@ -130,6 +131,7 @@ struct DeleteEntries {
     return command;
   }
   uint64_t elements() const { return ids.size(); }
+  auto& named() { return ids; }
   void run(Keys& keys, Answer& answer) const {
     Stream& stream = keys.open<Stream>(0);
     StreamGroups& groups = stream.groups();
@@ -215,6 +217,7 @@ struct Claim {
     return std::min(WallMillis(wanted), now);
   }
   uint64_t elements() const { return ids.size(); }
+  auto& named() { return ids; }
   void run(Keys& keys, Answer& answer) const {
     std::optional<StreamGroup> group = need_group(keys, 0, by.group);
     if (!group) return;

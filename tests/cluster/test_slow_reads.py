@@ -109,6 +109,32 @@ def test_no_loop_reads_for_a_transaction_over_groups():
     try_cases([(use, "both in a script") for use in uses], 3, "--groups", "3")
 
 
+def test_no_loop_reads_for_a_command_that_names_many_elements():
+    names = [NOISE[at:at + 100] for at in range(20_000)]
+    pairs = [word for pair in enumerate(names) for word in pair]
+    drawn = random.Random(3).sample(range(len(names)), 500)
+    members = [names[number] for number in drawn]
+    fills = {"HSET": pairs, "SADD": names, "ZADD": pairs}
+    uses = [("HSET", "HDEL", *drawn), ("HSET", "HSET", *drawn * 2), ("HSET", "HMGET", *drawn),
+            ("HSET", "HEXPIRE", 1000, "FIELDS", len(drawn), *drawn), ("SADD", "SREM", *members),
+            ("SADD", "SADD", *drawn), ("SADD", "SMISMEMBER", *members), ("ZADD", "ZREM", *members),
+            ("ZADD", "ZADD", *drawn * 2), ("ZADD", "ZMSCORE", *members)]
+    with Cluster(1, "rocksdb") as cluster:
+        client = redis.Redis(port=cluster.leader().resp)
+        client.hset("first", mapping=dict(enumerate(names)))
+        for fill, name, *_ in uses:
+            client.execute_command(fill, name, *fills[fill])
+        client = restart_on_slow_disks(cluster)
+        counted = {}
+        for number, (_, name, *rest) in enumerate(uses):
+            for field in range(number * FIRST_KEYS, (number + 1) * FIRST_KEYS):
+                client.execute_command("HGET", "first", field)
+            before = counts(cluster)
+            client.execute_command(name, name, *rest)
+            counted[name] = [now - then for now, then in zip(counts(cluster), before)]
+        expect_few_on_loops(counted)
+
+
 def test_no_loop_reads_for_scans_and_indexes():
     chance = random.Random(2)
     count = 20_000

@@ -33,6 +33,9 @@ kv::RehearsalLimit limit_by(const env::Loop& loop) {
   };
 }
 
+// A slice has no limit of time, because the loop would have to read all that it leaves.
+bool is_within_slice(uint64_t steps) { return steps < kRehearsedStepsMax; }
+
 }  // namespace
 
 bool FetchList::look_at_disk() {
@@ -77,11 +80,14 @@ void FetchList::add_command(api::KeyspaceRef keyspace, const api::Command& comma
   const bool is_needed =
       scope.key_count > 1 || may_wait_for_parts(scope.key_count == 1 ? api::encoded_key(keyspace, scope.keys()[0].key)
                                                                      : std::string(scope.start));
-  std::string request;
-  if (!is_needed || !api::append_request(request, {.commands = {&command, 1}, .keyspace = keyspace}).ok())
-    return add_keys(keyspace, command);
+  if (!is_needed) return add_keys(keyspace, command);
+  std::vector<std::string> requests = kv::requests_to_rehearse(keyspace, command);
+  if (requests.empty()) return add_keys(keyspace, command);
   FLUX_PROBE("a command is rehearsed, because the disk is slow");
-  rehearsals_.push_back(kv::rehearse_command(state_machine_, std::move(request), limit_by(host_.loop())));
+  for (std::string& request : requests) {
+    kv::RehearsalLimit limit = requests.size() == 1 ? limit_by(host_.loop()) : is_within_slice;
+    rehearsals_.push_back(kv::rehearse_command(state_machine_, std::move(request), std::move(limit)));
+  }
   // The rehearsal would read several keys one after another.
   if (scope.key_count > 1) add_keys(keyspace, command);
 }
