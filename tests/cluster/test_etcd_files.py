@@ -1,9 +1,12 @@
 """Goal: a store comes from etcd and goes back by files, with its revisions, its history, its leases and its users."""
 import hashlib
 import random
+import re
+import struct
 import subprocess
 import threading
 
+from cluster import BIN, ROOT
 from etcd_api import ALL, Client, EtcdCluster, etcdctl, kv, prefix, refusal
 from services import Etcd
 from test_etcd import insist
@@ -159,3 +162,21 @@ def test_an_import_names_the_keys_whose_lease_the_file_lacks():
         file.write_bytes(pages + hashlib.sha256(pages).digest())
         told = cluster.ctl("import", "--store", "default", str(file))
         assert "lacks the leases of 1 keys" in told and "orphan" in told
+
+
+def test_a_long_import_tells_how_far_it_is():
+    with Etcd() as etcd, EtcdCluster(1) as cluster:
+        node, file, library, dials = cluster.nodes[0], *(cluster.dir / name for name in ("db", "slow_disk.so", "dials"))
+        Client(etcd.port).fill(12, b"v" * 300_000)
+        etcdctl(etcd.port, "snapshot", "save", file)
+        subprocess.run(["c++", "-std=c++23", "-shared", "-fPIC", "-o", library, ROOT / "bench/slow_disk.cc", "-ldl"],
+                       check=True, timeout=120)
+        # Each key is a batch, and its sync takes 250 ms. Progress is told after two seconds.
+        dials.write_bytes(struct.pack("6q", 250_000, 0, 0, 0, 0, 0))
+        node.terminate()
+        node.environment = {"LD_PRELOAD": str(library), "SLOW_DISK": str(dials)}
+        node.start()
+        cluster.wait_ready()
+        done = subprocess.run([BIN / "fluxctl", f"--endpoints=127.0.0.1:{node.http}", "import", "--store", "default",
+                               file], capture_output=True, text=True, check=True, timeout=120)
+        assert re.search(r"loading keys: .+ of .+ \(\d+%\)", done.stderr), done.stderr

@@ -12,6 +12,7 @@ from cluster import BIN, Cluster, free_ports, http, wait_for
 from etcd_api import Client, etcdctl, refusal
 from services import Service
 from test_etcd import insist
+from test_etcd_member import series
 
 
 class Member(Service):
@@ -275,6 +276,15 @@ def grown_from_one(learners):
             if not is_learner:
                 wait_for("its votes", lambda: clients[0].begin("promote", ID=ids[-1]).exception())
         yield members, clients, ids
+
+
+def test_the_series_of_a_member_tell_whether_it_is_a_learner():
+    with grown_from_one([True]) as (members, clients, ids):
+        def learners():
+            return [series(member.port, "etcd_server_is_learner") for member in members]
+        wait_for("the learner", lambda: learners() == [0, 1], 10)
+        insist(clients[0].promote, ID=ids[1])
+        wait_for("the voter", lambda: learners() == [0, 0], 10)
 
 
 def test_the_removal_of_a_live_member_just_after_a_death_leaves_the_quorum():

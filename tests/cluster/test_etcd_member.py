@@ -2,6 +2,7 @@
 import base64
 import crypt
 import json
+import os
 import re
 import threading
 import time
@@ -139,7 +140,8 @@ def test_many_logins_at_once_all_get_a_token():
         root = cluster.client().as_user("root", "r")
         root.add_user(name="bob", hashedPassword=hashed)
         root.add_user(name="long", password="p" * 100)
-        assert refusal(root.add_user, name="eve", hashedPassword="bm9uZQ==")[0] == 3
+        code, text = refusal(root.add_user, name="eve", hashedPassword="bm9uZQ==")
+        assert code == 3 and "no hash of bcrypt" in text
         endless = base64.b64encode(base64.b64decode(hashed).replace(b"$04$", b"$31$"))
         assert "cost" in refusal(root.add_user, name="eve", hashedPassword=endless)[1]
         assert client.authenticate(name="bob", password="his").token
@@ -263,6 +265,17 @@ def test_the_pages_have_the_checks_and_the_series_of_etcd():
         status, text = http("GET", port, "/readyz")
         assert status == 503 and "[-]linearizable_read failed" in text and "[+]serializable_read ok" in text
         assert http("GET", port, "/readyz?exclude=linearizable_read") == http("GET", port, "/livez") == (200, "ok\n")
+
+
+def test_the_series_of_open_descriptors_counts_those_of_the_process():
+    with EtcdCluster(1) as cluster:
+        node = cluster.nodes[0]
+
+        def error():
+            return series(node.etcd, "process_open_fds") - len(os.listdir(f"/proc/{node.process.pid}/fd"))
+        # A scrape has its connection open, and the folder that it counts.
+        wait_for("the count", lambda: 0 <= error() <= 2, 5)
+        assert series(node.etcd, "process_open_fds") < series(node.etcd, "process_max_fds")
 
 
 def test_prometheus_raises_alerts_for_a_full_store_and_a_lost_leader():
