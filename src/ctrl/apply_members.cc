@@ -70,7 +70,38 @@ Status check_has_quorum_without(const State& state, const Group& group, NodeId n
   return refuse(ErrorCode::kPrecondition, "group {} would have no quorum without node {}", group.id, node);
 }
 
+size_t fewest_voters(const Config& config, const Keyspace& keyspace) {
+  size_t fewest = kReplicasMax;
+  for (const Shard& shard : keyspace.shards) fewest = std::min(fewest, config.group(shard.group)->voters.size());
+  return fewest;
+}
+
 }  // namespace
+
+void take_back_member_change(Transition& transition, const Plan& plan) {
+  const bool is_promotion = plan.kind == PlanKind::kChangeRole;
+  if (!is_promotion && plan.kind != PlanKind::kDrainNode) return;
+  std::set<GroupId> unchanged;
+  for (const Step& step : plan.steps) {
+    const auto* const change = std::get_if<ChangeReplica>(&step.task);
+    if (change == nullptr || (step.phase != StepPhase::kUndone && step.phase != StepPhase::kUndoing)) continue;
+    const bool removes_voter =
+        change->add == kNobody && transition.config().group(change->group)->voters.contains(plan.node);
+    if (is_promotion ? change->add == plan.node : removes_voter) unchanged.insert(change->group);
+  }
+  if (unchanged.empty()) return;
+  const uint32_t others = other_voters(transition, plan.node);
+  for (auto& [id, keyspace] : transition.draft().keyspaces) {
+    if (std::ranges::none_of(keyspace.shards, [&](const Shard& shard) { return unchanged.contains(shard.group); }))
+      continue;
+    const size_t voters = fewest_voters(transition.config(), keyspace);
+    if (is_promotion && keyspace.replication == voters + 1) --keyspace.replication;
+    if (!is_promotion && keyspace.replication == others && voters == others + 1) ++keyspace.replication;
+  }
+  const auto has_vote = [&](const auto& each) { return each.second.voters.contains(plan.node); };
+  if (is_promotion && std::ranges::none_of(transition.config().groups, has_vote))
+    transition.draft_topology().set_role(plan.node, api::NodeRole::kReader);
+}
 
 Status on(Transition& transition, const StartMember& command) {
   FLUX_TRY(const Node node, member(transition.config(), command.node));

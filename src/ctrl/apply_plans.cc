@@ -74,6 +74,7 @@ void cancel(Transition& transition, Plan& plan) {
   plan.state = PlanState::kCancelling;
   for (Step& step : plan.steps) step.enter(step.given_up());
   take_back_intent(transition, plan);
+  if (transition.rules() >= kVersion4) take_back_member_change(transition, plan);
   transition.note = fmt::format("steps: {} undone, {} being undone; {} done and {} handed over cannot be undone",
                                 plan.count(StepPhase::kUndone), plan.count(StepPhase::kUndoing),
                                 plan.count(StepPhase::kDone), plan.count(StepPhase::kSettling));

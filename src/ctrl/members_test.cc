@@ -57,6 +57,25 @@ TEST_F(Members, no_change_leaves_a_group_without_a_quorum) {
   EXPECT_EQ(group().voters, (std::set{NodeId(1), second}));
 }
 
+TEST_F(Members, a_cancelled_promotion_can_be_repeated) {
+  const NodeId learner = start_member(api::NodeRole::kReader);
+  controller_.ok(ControlPlan{controller_.ok(PromoteMember{learner}).plan, PlanVerb::kCancel});
+  controller_.run();
+  EXPECT_EQ(copies(), 1U);
+  controller_.ok(PromoteMember{learner});
+  controller_.run();
+  EXPECT_EQ(group().voters, (std::set{NodeId(1), learner}));
+}
+
+TEST_F(Members, a_cancelled_removal_leaves_a_copy_for_the_next_member) {
+  const NodeId second = start_member(api::NodeRole::kVoter);
+  controller_.ok(ControlPlan{controller_.ok(RemoveMember{second}).plan, PlanVerb::kCancel});
+  controller_.run();
+  EXPECT_EQ(copies(), 2U);
+  const NodeId third = start_member(api::NodeRole::kVoter);
+  EXPECT_EQ(group().voters, (std::set{NodeId(1), second, third}));
+}
+
 TEST_F(Members, only_a_voter_is_chosen_to_lead) {
   const NodeId voter = start_member(api::NodeRole::kVoter), learner = start_member(api::NodeRole::kReader);
   EXPECT_EQ(controller_.refused(ChooseLeader{GroupId(1), learner}), ErrorCode::kNotFound);

@@ -134,6 +134,9 @@ class Transition {
   std::vector<Place> giving_way_;
 };
 
+// For a plan that was just cancelled: takes back the role and the copies that a change of members has asked for.
+void take_back_member_change(Transition& transition, const Plan& plan);
+
 // One handler per command, ordered by subject.
 Status on(Transition& transition, const Join& command);
 Status on(Transition& transition, const Leave& command);
