@@ -108,7 +108,8 @@ Result<net::Hello> PeerServer::greet(const net::Hello& theirs) {
                   fmt::format("node {} is this node itself; was its data directory copied?", theirs.node));
   }
   const std::optional<api::NodeRecord> known = shared_.registry.find(theirs.node);
-  if (known && known->name != theirs.name) {
+  // This node may have restarted, and not yet applied the start of a member, which gave that its name.
+  if (known && known->name != theirs.name && !api::is_unstarted(known->name)) {
     return Status(ErrorCode::kPrecondition,
                   fmt::format("node {} of this cluster is '{}', not '{}'", theirs.node, known->name, theirs.name));
   }
