@@ -6,6 +6,7 @@
 #include <chrono>
 #include <ctime>
 
+#include "base/values.h"
 #include "main/common_options.h"
 #include "server/http/metrics.h"
 
@@ -63,7 +64,11 @@ Result<tls::Protocols> tls_protocols(const Settings& settings) {
   if (oldest > newest) return invalid_argument("--tls-min-version is above --tls-max-version");
   Result<std::string> ciphers = tls::cipher_list_of(settings.get("tls-ciphers"));
   if (!ciphers.ok()) return ciphers.status().with("--tls-ciphers");
-  return tls::Protocols{oldest, newest, *std::move(ciphers)};
+  if (!ciphers->empty() || trimmed(settings.get("tls-ciphers")).empty())
+    return tls::Protocols{oldest, newest, *std::move(ciphers)};
+  if (newest == tls::Version::k12)
+    return invalid_argument("--tls-ciphers names no suite of TLS 1.2, which --tls-max-version asks for");
+  return tls::Protocols{tls::Version::k13, newest, {}};
 }
 
 Result<TlsOptions> tls_options(const Settings& settings) {

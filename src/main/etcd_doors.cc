@@ -24,7 +24,10 @@ Status check_etcd_version(std::string_view text) {
   return is_valid ? Status() : invalid_argument("expected a release of etcd 3, such as 3.5.21");
 }
 
-Result<std::vector<EtcdDoors::Door>> doors_in(const Settings& settings, const std::string& name) {
+std::string default_keyspace() { return *keyspace_of_store("default"); }
+
+Result<std::vector<EtcdDoors::Door>> doors_in(const Settings& settings, const std::string& name,
+                                              std::string_view usual_keyspace) {
   const env::EndpointTls tls = tls_by(settings, "--etcd-door-cert");
   std::vector<EtcdDoors::Door> doors;
   const std::string text = settings.get(name);
@@ -32,8 +35,10 @@ Result<std::vector<EtcdDoors::Door>> doors_in(const Settings& settings, const st
     const size_t equals = part.find('=');
     Result<env::Address> address = env::parse_endpoint(part.substr(0, equals), tls);
     if (!address.ok()) return address.status().with("--" + name);
-    FLUX_TRY(std::string keyspace,
-             keyspace_of_store(equals == std::string_view::npos ? "default" : trimmed(part.substr(equals + 1))));
+    std::string keyspace(usual_keyspace);
+    if (equals != std::string_view::npos) {
+      FLUX_TRY(keyspace, keyspace_of_store(trimmed(part.substr(equals + 1))));
+    }
     // Probes have no certificates, so their ports take TLS only if they ask for it.
     const bool has_tls = name == "listen-etcd-metrics" ? lower(part).starts_with("https://")
                                                        : tls.is_on && !lower(part).starts_with("http://");
@@ -44,7 +49,7 @@ Result<std::vector<EtcdDoors::Door>> doors_in(const Settings& settings, const st
 
 Status advertise_doors(const Settings& settings, EtcdDoors& options, api::Addresses& advertise) {
   const std::vector<EtcdDoors::Door>& doors = options.doors;
-  FLUX_TRY(std::vector<EtcdDoors::Door> named, doors_in(settings, "advertise-etcd"));
+  FLUX_TRY(std::vector<EtcdDoors::Door> named, doors_in(settings, "advertise-etcd", default_keyspace()));
   std::set<std::string> stores;
   for (const EtcdDoors::Door& door : doors) stores.insert(door.keyspace);
   if (stores.size() > kStoresMax)
@@ -126,8 +131,10 @@ std::vector<Setting> with_etcd_door_settings(std::vector<Setting> settings, Etcd
       {"listen-etcd", "HOST:PORT[=STORE],...",
        "Where clients of etcd connect, such as 127.0.0.1:2379, and to which store; empty: disabled", ""},
       {"advertise-etcd", "HOST:PORT[=STORE],...", "Where clients of etcd reach this node, if not at --listen-etcd", ""},
-      {"listen-etcd-metrics", "HOST:PORT,...",
-       "Where etcd's /health and /metrics are served for probes; without TLS, except at addresses with https://", ""},
+      {"listen-etcd-metrics", "HOST:PORT[=STORE],...",
+       "Where etcd's /health and /metrics are served for probes, by default of the first store; without TLS, except at "
+       "addresses with https://",
+       ""},
       {"etcd-door-cert", "FILE",
        "Certificate for clients of etcd; with it, --listen-etcd takes TLS only, except at addresses with http://", ""},
       {"etcd-door-key", "FILE", "Private key of --etcd-door-cert", ""},
@@ -170,8 +177,14 @@ std::vector<Setting> with_etcd_door_settings(std::vector<Setting> settings, Etcd
 
 Status read_etcd_doors(const Settings& settings, bool is_insecure, EtcdDoors& options, api::Addresses& advertise) {
   FLUX_TRY(const auto tls, etcd_door_tls(settings));
-  FLUX_TRY(options.doors, doors_in(settings, "listen-etcd"));
-  FLUX_TRY(options.pages, doors_in(settings, "listen-etcd-metrics"));
+  FLUX_TRY(options.doors, doors_in(settings, "listen-etcd", default_keyspace()));
+  FLUX_TRY(options.pages, doors_in(settings, "listen-etcd-metrics",
+                                   options.doors.empty() ? default_keyspace() : options.doors.front().keyspace));
+  for (const EtcdDoors::Door& port : options.pages) {
+    if (!std::ranges::contains(options.doors, port.keyspace, &EtcdDoors::Door::keyspace))
+      return invalid_argument(
+          fmt::format("--listen-etcd-metrics names the store {}, and --listen-etcd does not", port.keyspace));
+  }
   for (const std::string& host : names_in(settings, "etcd-door-hosts")) options.tuning.hosts.push_back(lower(host));
   if (std::ranges::contains(options.tuning.hosts, "*")) options.tuning.hosts.clear();
   FLUX_TRY(options.tuning.retention, retention_of(settings));

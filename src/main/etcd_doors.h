@@ -20,7 +20,7 @@ struct EtcdDoors {
     bool has_tls = false;
   };
   std::vector<Door> doors;
-  std::vector<Door> pages;                 // for the health and metrics of the first door's store
+  std::vector<Door> pages;                 // for the health and metrics; each has the store of some door
   std::map<std::string, Door> advertised;  // by store
   server::etcd::Tuning tuning;
   bool trusts_network = true;  // see server::etcd::DoorOptions

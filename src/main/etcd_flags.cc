@@ -154,7 +154,13 @@ class FlagTranslation {
 
   void set_doors() {
     std::string urls = get("listen-client-urls", "127.0.0.1:2379");
-    if (const std::string more = get("listen-client-http-urls"); !more.empty()) urls += "," + more;
+    if (const std::string more = get("listen-client-http-urls"); !more.empty()) {
+      urls += "," + more;
+      notes_.harmless.emplace_back(
+          "the URLs of --listen-client-urls and --listen-client-http-urls all take both gRPC and HTTP");
+    }
+    if (split_list(get("advertise-client-urls")).size() > 1)
+      notes_.warnings.emplace_back("--advertise-client-urls has several URLs -> MemberList shows only the first");
     settings_.set_flag("listen-etcd", urls);
     settings_.set_flag("etcd-door-cert-users", get("client-cert-auth", "no"));
     settings_.set_flag("etcd-member-changes", "yes");

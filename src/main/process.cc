@@ -431,7 +431,8 @@ Status NodeProcess::open_etcd_doors(const ProcessOptions& options, const std::ve
     log::info("etcd's API for {} at {}", keyspace, local.to_string());
   }
   for (const EtcdDoors::Door& port : wanted.pages)
-    FLUX_RETURN_IF_ERROR(etcd_.front()->serve_pages(certificates_->etcd_network(port.has_tls), port.address));
+    FLUX_RETURN_IF_ERROR(
+        by_store.at(port.keyspace)->serve_pages(certificates_->etcd_network(port.has_tls), port.address));
   return {};
 }
 

@@ -238,7 +238,9 @@ std::vector<Setting> server_rows(ServerOptions& options) {
       {"tls-min-version", "1.2|1.3", "Oldest version of TLS at all ports", "1.2"},
       {"tls-max-version", "1.2|1.3", "Newest version of TLS at all ports", "1.3"},
       {"tls-ciphers", "NAME,...",
-       "Cipher suites of TLS 1.2 at all ports, by the names of IANA; empty: those with ECDHE and AEAD", ""},
+       "Cipher suites of TLS 1.2 at all ports, by the names of IANA; empty: those with ECDHE and AEAD. TLS 1.3 always "
+       "has its three suites, and a list of only those turns TLS 1.2 off",
+       ""},
       {"trace-collector", "URL",
        "Where traces of requests are sent (OTLP over HTTP or HTTPS), such as http://127.0.0.1:4318; default: "
        "OTEL_EXPORTER_OTLP_ENDPOINT",

@@ -9,7 +9,7 @@ import time
 
 import redis
 
-from cluster import http, wait_for
+from cluster import free_ports, http, wait_for
 from etcd_api import ALL, Client, EtcdCluster, etcdctl, prefix, refusal, services
 from test_etcd import insist
 from test_etcd_logins import with_logins
@@ -265,6 +265,19 @@ def test_the_pages_have_the_checks_and_the_series_of_etcd():
         status, text = http("GET", port, "/readyz")
         assert status == 503 and "[-]linearizable_read failed" in text and "[+]serializable_read ok" in text
         assert http("GET", port, "/readyz?exclude=linearizable_read") == http("GET", port, "/livez") == (200, "ok\n")
+
+
+def test_a_port_for_probes_tells_of_the_store_that_it_names():
+    cluster, (door, first, named) = EtcdCluster(1), free_ports(3)
+    node = cluster.nodes[0]
+    node.extra = ["--listen-etcd", f"127.0.0.1:{node.etcd},127.0.0.1:{door}=b", "--etcd-quota", "1MiB",
+                  "--listen-etcd-metrics", f"127.0.0.1:{first},127.0.0.1:{named}=b"]
+    with cluster:
+        client = Client(door)
+        insist(client.put, key=b"k")
+        wait_for("a full store", lambda: client.begin("put", key=b"k", value=bytes(300_000)).exception())
+        wait_for("the alarm", lambda: http("GET", named, "/health")[0] == 503, 10)
+        assert http("GET", first, "/health")[0] == 200
 
 
 def test_the_series_of_open_descriptors_counts_those_of_the_process():
