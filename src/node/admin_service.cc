@@ -197,6 +197,8 @@ class LoopAdminService final : public api::AdminService {
       checks.push_back(
           {.name = "log_has_space", .ok = !log_full, .detail = log_full ? "no space left on the disk of the log" : ""});
       const bool serves = std::all_of(checks.begin(), checks.end(), [](const api::Check& check) { return check.ok; });
+      if (!serves && !refusal.empty())
+        checks.push_back({.name = "accepted_by_peers", .ok = false, .detail = shared_.registry.refusal()});
       // A restore reaches the cluster by the same addresses as clients do, so its nodes must not seem unready.
       if (!serves || status.upkeep->restore) return done(std::move(checks));
       check_read(parts_.workers, worker_, kv_,

@@ -115,7 +115,8 @@ def test_a_setting_that_cannot_work_is_refused_unless_the_member_has_its_data():
         assert f"--{name.lower().replace('_', '-')};" in refusal_of(member)
     member.variables, member.flags = {}, ["--initial-cluster-state=existing", f"--initial-cluster=m={url_of(member)}"]
     assert "needs other members" in refusal_of(member)
-    member.variables = {"ETCD_PROXY": "off", "ETCD_INITIAL_CLUSTER_STATE": "new", "ETCD_NMAE": "x"}
+    member.variables = {"ETCD_PROXY": "off", "ETCD_INITIAL_CLUSTER_STATE": "new", "ETCD_NMAE": "x",
+                        "ETCD_ADVERTISE_CLIENT_URLS": f"http://127.0.0.1:{member.port},http://localhost:{member.port}"}
     with contextlib.ExitStack() as stack:
         flags, member.flags = member.flags, []
         wait_serving(stack.enter_context(member))
@@ -126,6 +127,7 @@ def test_a_setting_that_cannot_work_is_refused_unless_the_member_has_its_data():
         assert etcdctl(member.port, "get", "a") == "a\n1\n"
         log = (member.dir / "log").read_text()
         assert "ETCD_NMAE is no setting" in log and "--discovery-token; name the members" in log
+        assert "MemberList shows only the first" in log
         member.end()
         member.flags = ["--force-new-cluster"]
         assert "fluxctl recover" in refusal_of(member)
@@ -175,6 +177,7 @@ tls-max-version: 'TLS1.2'
     member.flags = [f"--config-file={file}"]
     for broken, advice in (("name: [", "YAML"), ("- a", "map"), ("nmae: m", "--nmae"), ("name: a\nname: b", "twice"),
                            ("peer-transport-security: {auto-tls: true}", "--peer-auto-tls"),
+                           ("cipher-suites: [TLS_AES_256_GCM_SHA384]\ntls-max-version: TLS1.2", "no suite of TLS 1.2"),
                            ("cipher-suites: [TLS_NONE]", "TLS_NONE"), ("tls-min-version: TLS1.0", "1.2 or 1.3")):
         file.write_text(f"{broken}\ndata-dir: {member.dir}/own" if ":" in broken else broken)
         assert advice in refusal_of(member), broken
@@ -309,6 +312,70 @@ def test_a_learner_that_dies_before_its_promotion_can_be_removed():
             promotion.exception(timeout=3)
         assert [each.ID for each in insist(clients[0].remove, ID=ids[1]).members] == ids[:1]
         insist(clients[0].put, key=b"alone")
+
+
+def test_only_the_removal_of_the_awaited_member_cancels_a_promotion():
+    with grown_from_one([True]) as (members, clients, ids):
+        other = clients[0].add_member(peerURLs=[f"https://127.0.0.1:{free_ports(1)[0]}"], isLearner=True).member.ID
+        members[1].end()
+        promotion = clients[0].begin("promote", ID=ids[1])
+        with contextlib.suppress(grpc.FutureTimeoutError):
+            promotion.exception(timeout=8)
+        was_too_late = promotion.done()  # the controller knew of the death
+        clients[0].begin("remove", ID=other).exception()
+        wait_serving(members[1].start())
+        answer = insist(clients[0].promote, ID=ids[1]) if was_too_late else promotion.result()
+        assert [each.ID for each in answer.members if not each.isLearner] == ids
+        clients[0].move_leader(targetID=ids[1])  # only a voter can lead
+
+
+def test_members_that_were_added_together_vote_when_ready_and_any_two_restart():
+    with contextlib.ExitStack() as stack:
+        first = Member("folder")
+        stack.callback(first.__exit__)
+        members = [HostMember(f"m{number}", first.dir) for number in range(3)]
+        wait_serving(stack.enter_context(members[0]))
+        clients = [Client(member.port) for member in members]
+        clients[0].fill(400, bytes(100_000))
+        for member in members[1:]:
+            member.add(clients[0], False)
+        names = ",".join(f"{member.name}={member.url}" for member in members)
+        for member in members[1:]:
+            member.flags = ["--initial-cluster-state=existing", f"--initial-cluster={names}"]
+            stack.enter_context(member)
+        for member in members[1:]:
+            wait_for("its votes", lambda: http("GET", member.port, "/readyz")[0] == 200, 60)
+        members[0].end()
+        insist(clients[1].put, key=b"without the first")
+        for other in members[1:]:
+            for member in (each for each in members if each.process):
+                member.end()
+            members[0].start()
+            other.start()
+            insist(clients[0].put, key=b"two of three")
+
+
+def test_a_removed_member_ends_its_watchers():
+    with grown_from_one([False]) as (members, clients, ids), clients[1].watch() as watch:
+        watch.create(key=b"k")
+        insist(clients[0].remove, ID=ids[1])
+        assert refusal(watch.next) == (14, "server stopped")
+
+
+def test_suites_of_tls_1_3_alone_turn_tls_1_2_off():
+    member, (secure,) = Member("m"), free_ports(1)
+    chain, key = certificate(member.dir, "server", "serverAuth")
+    member.flags = [f"--listen-client-urls=http://127.0.0.1:{member.port},https://127.0.0.1:{secure}",
+                    f"--cert-file={chain}", f"--key-file={key}", "--cipher-suites=TLS_AES_256_GCM_SHA384"]
+
+    def is_taken(version):
+        context = ssl.create_default_context(cafile=member.dir / "ca.crt")
+        context.maximum_version = version
+        with contextlib.suppress(ssl.SSLError), socket.create_connection(("127.0.0.1", secure), 20) as plain:
+            return bool(context.wrap_socket(plain, server_hostname="127.0.0.1"))
+    with member:
+        wait_serving(member)
+        assert is_taken(ssl.TLSVersion.TLSv1_3) and not is_taken(ssl.TLSVersion.TLSv1_2)
 
 
 def test_the_certificate_of_a_client_or_of_another_name_makes_no_member():

@@ -98,8 +98,6 @@ class Call final : public std::enable_shared_from_this<Call> {
   void set_serializable(bool is) {
     freshness_ = is && context().facts.terms_seen > 0 ? Freshness::kShown : Freshness::kLinearizable;
   }
-  // For a request that needs no right.
-  void ignore_rules() { rules_.reset(); }
   // Notes a change of the memory that the answer takes. Returns false if it has ended the call, for lack of room.
   bool hold(size_t bytes, size_t instead_of);
   size_t held_bytes() const { return held_bytes_; }
@@ -128,7 +126,7 @@ class Call final : public std::enable_shared_from_this<Call> {
   const std::string request_;
   const Method& method_;
   const Handler handler_;
-  std::optional<uint64_t> rules_;  // the revision by which the handler runs
+  uint64_t rules_ = 0;  // the revision by which the handler runs
   size_t held_bytes_ = 0;
   ByteShare share_{context_.options.waiting_bytes};
   uint32_t refreshes_ = 0;

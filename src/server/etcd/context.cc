@@ -5,7 +5,7 @@
 namespace flux::server::etcd {
 
 bool OpenStreams::add(const ExchangePtr& exchange, std::shared_ptr<void> handler) {
-  if (has_ended_) return exchange->finish(errors::kStopped), false;
+  if (has_ended_ || facts_.is_shut_out) return exchange->finish(errors::kStopped), false;
   if (exchange->caller().wants_leader && !facts_.has_leader) return exchange->finish(errors::kNoLeader), false;
   if (streams_.empty()) timer_.start(kTickTime, [this] { sweep(); });
   streams_.emplace_back(exchange, std::move(handler));
@@ -22,7 +22,7 @@ void OpenStreams::sweep() {
     Exchange& exchange = *each.first;
     if (exchange.caller().wants_leader && !facts_.has_leader) exchange.finish(errors::kNoLeader);
     // A method that has called another one learns so that its client is gone.
-    exchange.is_open() ? streams_.push_back(std::move(each)) : exchange.finish(errors::kStopped);
+    exchange.is_open() && !facts_.is_shut_out ? streams_.push_back(std::move(each)) : exchange.finish(errors::kStopped);
   }
   if (!streams_.empty()) timer_.start(kTickTime, [this] { sweep(); });
 }

@@ -7,7 +7,7 @@
 
 namespace flux::server::etcd {
 
-// Keeps the calls that have no natural end, and ends them when the leader is gone or the node stops.
+// Keeps the calls that have no natural end, and ends them when the leader is gone, or the node stops or is shut out.
 class OpenStreams {
  public:
   OpenStreams(env::Loop& loop, const Facts& facts) : facts_(facts), timer_(loop) {}

@@ -36,6 +36,7 @@ class ShownPosition {
 // The numbers are slightly delayed.
 struct Facts {
   std::atomic<bool> has_leader = true;
+  std::atomic<bool> is_shut_out = false;  // there is no leader, and other nodes refuse this one, as after its removal
   std::atomic<uint64_t> terms_seen = 0;
   std::atomic<bool> lacks_space = false;  // the cluster has refused the last put for it
   std::atomic<MonoTime> space_known_until = MonoTime();

@@ -49,9 +49,11 @@ void Link::attempt(PendingPtr pending) {
   if (!found) {
     const bool is_old =
         services_.admin->keyspace(api::kDefaultKeyspaceName) && services_.admin->cluster_version() < kVersion3;
-    return retry(std::move(pending),
-                 is_old ? Status(ErrorCode::kPrecondition, "etcd's API needs 'fluxctl upgrade finalize'")
-                        : Status(ErrorCode::kNotFound, "the store does not exist yet; see the node's log"));
+    return retry(
+        std::move(pending),
+        is_old ? Status(ErrorCode::kPrecondition, "etcd's API needs 'fluxctl upgrade finalize'")
+               : Status(ErrorCode::kNotFound,
+                        "the store does not exist yet, or this node has had no quorum since its start; see its log"));
   }
   const store::Encoded& command = pending->command;
   Freshness& freshness = pending->terms.freshness;

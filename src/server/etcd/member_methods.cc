@@ -3,6 +3,7 @@
 #include <etcd/services.pb.h>
 
 #include "env/endpoints.h"
+#include "server/etcd/membership.h"
 #include "server/etcd/methods.h"
 
 namespace flux::server::etcd {
@@ -67,7 +68,7 @@ Members members_of(const CallPtr& call, const api::ClusterView& cluster) {
     etcdpb::Member& member = *members.Add();
     member.set_id(node.record.id.value());
     member.add_peerurls(url(options.peers_have_tls, node.record.address(api::protocol::kPeer)));
-    member.set_islearner(node.role != api::NodeRole::kVoter);
+    member.set_islearner(is_learner(cluster, node));
     if (!has_started(node)) continue;
     member.set_name(node.record.name);
     member.add_clienturls(url(options.has_tls, node.record.address(options.keyspace)));
@@ -84,7 +85,6 @@ void answer_members(const CallPtr& call, const api::ClusterView& cluster) {
 void handle_member_list(const CallPtr& call) {
   etcdpb::MemberListRequest request;
   if (!call->parse(request)) return;
-  call->ignore_rules();
   (request.linearizable() ? with_newest_cluster : with_cluster)(call, std::bind_front(answer_members, call));
 }
 
@@ -194,7 +194,18 @@ void promote(const CallPtr& call, const etcdpb::MemberRequest&, const api::Clust
            !std::ranges::contains(group_of(cluster, of_store).learners, id) &&
            (std::ranges::contains(of_controller, id) || of_controller.size() >= kSafeVoters);
   };
-  const auto await = [=] { await_change(call, is_done, std::bind_front(answer_members, call)); };
+  // A promotion that is cancelled makes the node a learner again.
+  const auto is_voter = [call, id](const api::ClusterView& cluster) {
+    const api::NodeView* const member = find_member(call, cluster, id.value());
+    return member != nullptr && member->role == api::NodeRole::kVoter;
+  };
+  const auto await = [=] {
+    await_change(
+        call, [=](const api::ClusterView& cluster) { return !is_voter(cluster) || is_done(cluster); },
+        [=](const api::ClusterView& cluster) {
+          is_voter(cluster) ? answer_members(call, cluster) : call->fail(errors::kLearnerNotReady);
+        });
+  };
   // A client whose first call has timed out asks again.
   if (node.role == api::NodeRole::kVoter)
     return has_started(node) && !is_done(now) ? await() : call->fail(errors::kNotLearner);
@@ -247,7 +258,8 @@ bool is_stuck_change(const api::PlanView& plan) {
 void remove_member(const CallPtr& call, const etcdpb::MemberRequest&, const api::ClusterView& now,
                    const api::NodeView& node) {
   const auto stuck = std::ranges::find_if(now.plans, is_stuck_change);
-  if (stuck == now.plans.end() || !node.silent || node.state == "draining") return drain_member(call, now, node);
+  const bool is_awaited = node.silent && node.role == api::NodeRole::kVoter && has_started(node);
+  if (stuck == now.plans.end() || !is_awaited || node.state == "draining") return drain_member(call, now, node);
   const auto has_ended = [id = stuck->id](const api::ClusterView& cluster) {
     const auto plan = std::ranges::find(cluster.plans, id, &api::PlanView::id);
     return plan == cluster.plans.end() || (plan->state != "running" && plan->state != "cancelling");
@@ -272,7 +284,6 @@ void update(const CallPtr& call, const etcdpb::MemberRequest& request, const api
 // --- Maintenance
 
 void handle_status(const CallPtr& call) {
-  call->ignore_rules();
   with_cluster(call, [call](const api::ClusterView& cluster) {
     const Context& context = call->context();
     const Outcome& store = call->newest();
@@ -287,7 +298,7 @@ void handle_status(const CallPtr& call) {
     response.set_raftindex(store.position.index.value());
     response.set_raftappliedindex(store.position.index.value());
     response.set_raftterm(store.position.term.value());
-    response.set_islearner(self != nullptr && self->role != api::NodeRole::kVoter);
+    response.set_islearner(self != nullptr && is_learner(cluster, *self));
     if (response.leader() == 0) response.add_errors(rpc::CallStatus(errors::kNoLeader).message);
     if (context.is_full()) response.add_errors("alarm:NOSPACE");
     call->answer(response);
@@ -329,7 +340,7 @@ Methods member_methods() {
   return {
       reading(Freshness::kShown,
               method<MemberListRequest, MemberListResponse>("/etcdserverpb.Cluster/MemberList", "cluster/member/list",
-                                                            {kNoLogin, kNoLine, kAddsNothing}, handle_member_list)),
+                                                            {kAnyUser, kNoLine, kAddsNothing}, handle_member_list)),
       method<MemberAddRequest, MemberAddResponse>("/etcdserverpb.Cluster/MemberAdd", "cluster/member/add",
                                                   {kEtcdRoot, line_for_each("etcd member add"), kAddsNothing},
                                                   handle_member_add),
@@ -341,7 +352,7 @@ Methods member_methods() {
              handle_for_member<promote>),
       reading(Freshness::kShown,
               method<EmptyRequest, StatusResponse>("/etcdserverpb.Maintenance/Status", "maintenance/status",
-                                                   {kNoLogin, kNoLine, kAddsNothing}, handle_status)),
+                                                   {kAnyUser, kNoLine, kAddsNothing}, handle_status)),
       reading(Freshness::kShown, method<MoveLeaderRequest, HeaderResponse>(
                                      "/etcdserverpb.Maintenance/MoveLeader", "maintenance/transfer-leadership",
                                      {kEtcdRoot, line_for_each("etcd move-leader"), kAddsNothing}, handle_move_leader)),

@@ -8,6 +8,7 @@
 #include "api/errors.h"
 #include "api/upkeep.h"
 #include "server/etcd/corruption.h"
+#include "server/etcd/membership.h"
 #include "server/etcd/metrics.h"
 #include "server/etcd/space.h"
 
@@ -81,9 +82,14 @@ void check_replica(Context& context, Checked done) {
 }
 
 void check_role(Context& context, Checked done) {
-  context.services.admin->status(context.lifetime.guard([done = std::move(done)](const api::NodeStatus& node) mutable {
-    done(node.topology == nullptr || node.topology->votes(node.node_id) ? "" : "not supported for learner");
-  }));
+  auto judge = [id = context.options.node, done = std::move(done)](const Result<api::ClusterView>& cluster) mutable {
+    if (!cluster.ok()) return done(cluster.status().message());
+    const auto self = std::ranges::find(cluster->nodes, id, [](const api::NodeView& each) { return each.record.id; });
+    const bool votes =
+        self != cluster->nodes.end() && !api::is_unstarted(self->record.name) && !is_learner(*cluster, *self);
+    done(votes ? "" : "not supported for learner");
+  };
+  context.services.admin->cluster_part({}, 0, 0, context.lifetime.guard(std::move(judge)));
 }
 
 constexpr Check kLiveChecks[] = {{"serializable_read", check_runs}};
