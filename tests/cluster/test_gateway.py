@@ -389,5 +389,18 @@ def test_a_trace_goes_through_gateway_and_node():
         (span["traceId"], span["spanId"]) for span in (put, get)]
 
 
+def test_no_message_follows_one_that_a_lost_node_may_still_deliver():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway:
+        with socket.create_connection(("127.0.0.1", gateway.resp), 60) as publisher:
+            replies = publisher.makefile("rb")
+            publisher.sendall(b"PUBLISH news first\r\n")
+            assert replies.readline() == b":0\r\n"
+            cluster.nodes[0].pause()
+            publisher.sendall(b"PUBLISH news second\r\n")
+            reply = replies.readline()
+            cluster.nodes[0].resume()
+            assert reply.startswith(b"-UNKNOWN") and replies.read() == b""
+
+
 test_a_hot_key_is_read_a_few_times_and_never_too_old.alone = True
 test_limits_hold_for_all_for_each_user_and_for_several_gateways.alone = True

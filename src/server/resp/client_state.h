@@ -51,6 +51,7 @@ struct ClientHistory {
   struct Messages {
     Version newest_commit;            // counts only while there are programs under way
     uint32_t programs_under_way = 0;  // whose messages are sent, but not delivered; and messages that follow those
+    bool has_stray = false;           // one was lost from sight with a node, and may still arrive
   } messages;
 
   void note_written(const api::WriteReply& answer) {

@@ -12,15 +12,27 @@ namespace {
 
 using Counted = absl::AnyInvocable<void(Result<int64_t>)>;
 
+// The next messages would go through another node, and could arrive before the one that the lost node has sent on.
+void close_behind_stray(Session& session) {
+  if (std::exchange(session.history().messages.has_stray, true)) return;
+  session.context().loop.post([held = SessionPtr(&session)] {
+    if (!held->closed()) held->finish_and_close();
+  });
+}
+
 // `done` may run inside the call. REQUIRES: the message has got room.
 void send_now(Session& session, Message message, Version commit, Counted done) {
   SessionContext& context = session.context();
   const bool counts_all = covers_cluster(session);
   if (RelayLink* const relay = relay_of(session)) {
+    if (session.history().messages.has_stray)
+      return done(Status(ErrorCode::kUnavailable, "an earlier message of this connection was lost with its node"));
     const size_t own = counts_all ? 0 : context.pubsub.count_receivers(message.channel, message.is_sharded);
     return relay->send({.subscriber = commit.value(),
                         .words = {message.is_sharded ? "spublish" : "publish", message.channel, message.payload}},
-                       [counts_all, own, done = std::move(done)](const Result<std::string_view>& answer) mutable {
+                       [held = SessionPtr(&session), counts_all, own,
+                        done = std::move(done)](const Result<std::string_view>& answer) mutable {
+                         if (answer.status().code() == ErrorCode::kOutcomeUnknown) close_behind_stray(*held);
                          if (!answer.ok()) return done(answer.status());
                          done(counts_all ? parse_integer(*answer).value_or(0) : static_cast<int64_t>(own));
                        });
