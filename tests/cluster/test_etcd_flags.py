@@ -326,7 +326,9 @@ def test_only_the_removal_of_the_awaited_member_cancels_a_promotion():
         wait_serving(members[1].start())
         answer = insist(clients[0].promote, ID=ids[1]) if was_too_late else promotion.result()
         assert [each.ID for each in answer.members if not each.isLearner] == ids
-        clients[0].move_leader(targetID=ids[1])  # only a voter can lead
+        # Only a voter can lead.
+        wait_for("its lead", lambda: not clients[0].begin("move_leader", targetID=ids[1]).exception()
+                 or insist(clients[0].status).leader == ids[1], 20)
 
 
 def test_members_that_were_added_together_vote_when_ready_and_any_two_restart():
