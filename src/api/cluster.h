@@ -174,6 +174,7 @@ struct StepView {
   uint64_t bytes_total = 0;
   uint64_t keys_done = 0;
   std::string reason;  // why the step failed or was undone, or what it waits for
+  NodeId added = {};   // the node that gets that replica
 };
 
 struct PlanView {
@@ -378,7 +379,7 @@ struct ClusterChange {
 struct MemberChange {
   enum class Kind : uint8_t {
     kPromote,  // a node gets a vote, and the keyspaces that all voters have get one more copy
-    kRemove,   // a node is drained and removed, also if keyspaces then have fewer copies
+    kRemove,   // a node is drained for its removal, also if keyspaces then have fewer copies
     kLead,     // the node should lead the group from now on
   };
   Kind kind = Kind::kPromote;

@@ -99,7 +99,8 @@ api::PlanView describe_plan(const ctrl::Plan& plan) {
                           .bytes_done = step.bytes_done,
                           .bytes_total = step.bytes_total,
                           .keys_done = step.keys_done,
-                          .reason = step.reason});
+                          .reason = step.reason,
+                          .added = change != nullptr ? change->add : kNobody});
   }
   return view;
 }
