@@ -95,8 +95,11 @@ class Client final : public api::KvService {
   ClusterVersion version_of_nodes() const;
   // Sends an encoded request of server/relay.h. All go to one node, in order; only one that the node refuses for
   // its login is repeated. `done` runs in a later turn. REQUIRES: `login` is set.
+  //
+  // A request whose outcome is unknown may still take effect, so it sets its `has_stray`, if it has one. Later requests
+  // with that flag fail with kUnavailable, because they would go to another node and could pass it.
   using RelayDone = absl::AnyInvocable<void(Result<std::string_view>)>;
-  void relay(std::string request, IdentityPtr login, RelayDone done);
+  void relay(std::string request, IdentityPtr login, RelayDone done, std::shared_ptr<bool> has_stray = nullptr);
   // Asks one node who the user is, and what he may do now. The answer may come inside the call. kUnauthenticated: the
   // node does not accept him.
   void identify(const IdentityPtr& login, LoginDone done);
@@ -184,13 +187,14 @@ class Client final : public api::KvService {
     std::string request;
     IdentityPtr login;
     RelayDone done;
+    std::shared_ptr<bool> has_stray;
     uint64_t place = 0;  // in the order of relay()
     bool is_repeated = false;
   };
   void queue_relayed(Relayed relayed);
   void send_relayed();
   Relayed take_relayed();
-  void fail_relayed(RelayDone done, Status why);
+  void fail_relayed(Relayed relayed, Status why);
   bool is_removed(const net::PeerLink& link) const;
   const std::string* choose_relay_node();  // null: none is connected
   // Fails the requests that are with that node, so that its subscribers end.

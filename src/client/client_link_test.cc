@@ -33,6 +33,12 @@ class ClientLinkTest : public ::testing::Test {
          net::encode_hello(
              {.cluster = net::ClusterId(7), .node = NodeId(1), .name = "n1", .peer_address = {}, .starts = {}}));
   }
+  void greet_from(env::testing::FakeWire& node, uint64_t recovery) {
+    net::Hello hello{.cluster = net::ClusterId(7), .node = NodeId(1 + recovery), .name = "n", .versions = {}};
+    hello.recovery = recovery;
+    node.give(net::testing::framed(net::kHelloAcceptedType, 0, net::encode_hello(hello)));
+    loop.settle();
+  }
   // The ids of the requests of a type that have arrived since the last call.
   std::vector<uint64_t> arrived(net::WireMessage type) {
     const std::string bytes = wire()->take();
@@ -119,12 +125,6 @@ TEST_F(ClientLinkTest, a_relayed_request_logs_in_again_once) {
 TEST_F(ClientLinkTest, a_relayed_request_ends_when_another_node_has_a_later_timeline) {
   client->set_endpoints({{"far", 1}, {"near", 1}});
   loop.settle();
-  const auto greet_from = [&](env::testing::FakeWire& node, uint64_t recovery) {
-    net::Hello hello{.cluster = net::ClusterId(7), .node = NodeId(1 + recovery), .name = "n", .versions = {}};
-    hello.recovery = recovery;
-    node.give(net::testing::framed(net::kHelloAcceptedType, 0, net::encode_hello(hello)));
-    loop.settle();
-  };
   greet_from(*network.dialled.at(network.dialled.size() - 2), 0);
   std::optional<ErrorCode> outcome;
   client->relay("listen", std::make_shared<Identity>(),
@@ -133,6 +133,25 @@ TEST_F(ClientLinkTest, a_relayed_request_ends_when_another_node_has_a_later_time
   EXPECT_EQ(outcome, std::nullopt);
   greet_from(*wire(), 1);
   EXPECT_EQ(outcome, ErrorCode::kOutcomeUnknown);
+}
+
+TEST_F(ClientLinkTest, no_relayed_request_passes_one_of_its_sender_that_a_lost_node_has) {
+  client->set_endpoints({{"far", 1}, {"near", 1}});
+  loop.settle();
+  std::vector<ErrorCode> outcomes;
+  const auto publish = [&](const std::shared_ptr<bool>& has_stray) {
+    const auto note = [&](const Result<std::string_view>& result) { outcomes.push_back(result.status().code()); };
+    client->relay("publish", std::make_shared<Identity>(), note, has_stray);
+    loop.settle();
+  };
+  const auto sender = std::make_shared<bool>(false);
+  greet_from(*network.dialled.at(network.dialled.size() - 2), 0);
+  publish(sender);
+  greet_from(*wire(), 1);
+  publish(sender);
+  publish(std::make_shared<bool>(false));
+  EXPECT_EQ(outcomes, (std::vector{ErrorCode::kOutcomeUnknown, ErrorCode::kUnavailable}));
+  EXPECT_EQ(arrived(net::WireMessage::kRelayAs).size(), 1U);
 }
 
 TEST_F(ClientLinkTest, other_refusals_are_passed_on) {

@@ -18,12 +18,15 @@ Result<std::string_view> decode_relayed(std::string_view body) {
 
 }  // namespace
 
-void Client::relay(std::string request, IdentityPtr login, RelayDone done) {
-  if (open_bytes_ + request.size() > options_.request_bytes_max) {
-    return fail_relayed(std::move(done), {ErrorCode::kOverloaded, "too many requests are open"});
-  }
-  queue_relayed(
-      {.request = std::move(request), .login = std::move(login), .done = std::move(done), .place = ++relayed_count_});
+void Client::relay(std::string request, IdentityPtr login, RelayDone done, std::shared_ptr<bool> has_stray) {
+  Relayed relayed{.request = std::move(request),
+                  .login = std::move(login),
+                  .done = std::move(done),
+                  .has_stray = std::move(has_stray),
+                  .place = ++relayed_count_};
+  if (open_bytes_ + relayed.request.size() > options_.request_bytes_max)
+    return fail_relayed(std::move(relayed), {ErrorCode::kOverloaded, "too many requests are open"});
+  queue_relayed(std::move(relayed));
 }
 
 void Client::queue_relayed(Relayed relayed) {
@@ -33,8 +36,9 @@ void Client::queue_relayed(Relayed relayed) {
   if (to_relay_.size() == 1) send_relayed();
 }
 
-void Client::fail_relayed(RelayDone done, Status why) {
-  loop_.post([alive = alive_, done = std::move(done), why = std::move(why)]() mutable {
+void Client::fail_relayed(Relayed relayed, Status why) {
+  if (relayed.has_stray != nullptr && why.code() == ErrorCode::kOutcomeUnknown) *relayed.has_stray = true;
+  loop_.post([alive = alive_, done = std::move(relayed.done), why = std::move(why)]() mutable {
     if (*alive) done(why);
   });
 }
@@ -65,15 +69,19 @@ const std::string* Client::choose_relay_node() {
 // A subscriber that stayed would listen at the next node, which lacks its channels or has the same messages.
 void Client::leave_relay_node() {
   for (auto& [place, relayed] : std::exchange(relayed_, {}))
-    fail_relayed(std::move(relayed.done),
+    fail_relayed(std::move(relayed),
                  {ErrorCode::kOutcomeUnknown, "the node belongs to an earlier timeline, or was removed"});
 }
 
 void Client::send_relayed() {
   while (!to_relay_.empty()) {
+    if (const std::shared_ptr<bool>& has_stray = to_relay_.front().has_stray; has_stray != nullptr && *has_stray) {
+      fail_relayed(take_relayed(), {ErrorCode::kUnavailable, "an earlier message was lost with its node"});
+      continue;
+    }
     const std::string* const node = choose_relay_node();
     if (node == nullptr) {
-      fail_relayed(take_relayed().done, {ErrorCode::kUnavailable, "no node with cluster version 2 can be reached"});
+      fail_relayed(take_relayed(), {ErrorCode::kUnavailable, "no node with cluster version 2 can be reached"});
       continue;
     }
     if (nodes_.at(*node)->congested()) {
@@ -85,7 +93,7 @@ void Client::send_relayed() {
     const std::optional<uint64_t> number = number_of(*to_relay_.front().login, *node);
     if (!number) {
       return log_in(to_relay_.front().login, *node, [this](const Result<net::LoginAnswer>& answer) {
-        if (!answer.ok()) fail_relayed(take_relayed().done, answer.status());
+        if (!answer.ok()) fail_relayed(take_relayed(), answer.status());
         send_relayed();
       });
     }
@@ -100,7 +108,7 @@ void Client::send_relayed() {
            if (!*alive || !relayed_.contains(place)) return;
            Relayed relayed = std::move(relayed_.extract(place).mapped());
            const Result<net::WireAnswer> answer = bytes.ok() ? net::decode_wire_answer(*bytes) : bytes.status();
-           if (!answer.ok()) return fail_relayed(std::move(relayed.done), answer.status());
+           if (!answer.ok()) return fail_relayed(std::move(relayed), answer.status());
            if (answer->config > looked_at_) ask_map(at);
            const Result<std::string_view> result = decode_relayed(answer->body);
            // The user was changed since the login, or the node has forgotten it.

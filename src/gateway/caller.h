@@ -101,7 +101,7 @@ class Caller final : public server::Caller,
   std::optional<GroupId> group_for_run(api::KeyspaceRef keyspace, std::string_view key) const override;
   std::optional<GroupId> only_group() const override { return context_.client.routes().only_group(); }
   void send(const server::RelayRequest& request, server::RelayDone done) override {
-    context_.client.relay(write_fields(request), client_.login(), std::move(done));
+    context_.client.relay(write_fields(request), client_.login(), std::move(done), request.has_stray);
   }
   void probe(const api::ReadRequest& request, api::ReadDone done);
   void set_account(const std::string& user, const std::string& rules);

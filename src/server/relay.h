@@ -6,6 +6,7 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -25,6 +26,8 @@ class Principal;
 struct RelayRequest {
   uint64_t subscriber = 0;  // chosen by the gateway; exists from its first subscription to its last
   std::vector<std::string_view> words;
+  // Not sent. It is shared by requests that must not pass each other; see client::Client::relay().
+  std::shared_ptr<bool> has_stray = nullptr;
   static void fields(auto& self, auto& io) { io(self.subscriber, self.words); }
 };
 

@@ -1,6 +1,7 @@
 // The settings of a client's connection, and the positions that the client has seen through it.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -51,7 +52,7 @@ struct ClientHistory {
   struct Messages {
     Version newest_commit;            // counts only while there are programs under way
     uint32_t programs_under_way = 0;  // whose messages are sent, but not delivered; and messages that follow those
-    bool has_stray = false;           // one was lost from sight with a node, and may still arrive
+    std::shared_ptr<bool> has_stray;  // of a gateway, from the first message on; see RelayRequest
   } messages;
 
   void note_written(const api::WriteReply& answer) {

@@ -12,9 +12,8 @@ namespace {
 
 using Counted = absl::AnyInvocable<void(Result<int64_t>)>;
 
-// The next messages would go through another node, and could arrive before the one that the lost node has sent on.
+// A lost node may still deliver a message of this connection, so the relay refuses all its later ones.
 void close_behind_stray(Session& session) {
-  if (std::exchange(session.history().messages.has_stray, true)) return;
   session.context().loop.post([held = SessionPtr(&session)] {
     if (!held->closed()) held->finish_and_close();
   });
@@ -25,11 +24,12 @@ void send_now(Session& session, Message message, Version commit, Counted done) {
   SessionContext& context = session.context();
   const bool counts_all = covers_cluster(session);
   if (RelayLink* const relay = relay_of(session)) {
-    if (session.history().messages.has_stray)
-      return done(Status(ErrorCode::kUnavailable, "an earlier message of this connection was lost with its node"));
+    std::shared_ptr<bool>& has_stray = session.history().messages.has_stray;
+    if (has_stray == nullptr) has_stray = std::make_shared<bool>(false);
     const size_t own = counts_all ? 0 : context.pubsub.count_receivers(message.channel, message.is_sharded);
     return relay->send({.subscriber = commit.value(),
-                        .words = {message.is_sharded ? "spublish" : "publish", message.channel, message.payload}},
+                        .words = {message.is_sharded ? "spublish" : "publish", message.channel, message.payload},
+                        .has_stray = has_stray},
                        [held = SessionPtr(&session), counts_all, own,
                         done = std::move(done)](const Result<std::string_view>& answer) mutable {
                          if (answer.status().code() == ErrorCode::kOutcomeUnknown) close_behind_stray(*held);
