@@ -85,6 +85,7 @@ void FetchList::add_command(api::KeyspaceRef keyspace, const api::Command& comma
   if (requests.empty()) return add_keys(keyspace, command);
   FLUX_PROBE("a command is rehearsed, because the disk is slow");
   for (std::string& request : requests) {
+    if (!may_rehearse()) break;
     kv::RehearsalLimit limit = requests.size() == 1 ? limit_by(host_.loop()) : is_within_slice;
     rehearsals_.push_back(kv::rehearse_command(state_machine_, std::move(request), std::move(limit)));
   }
