@@ -24,7 +24,8 @@ class Meter {
     if (seconds < logged_at_ + kEverySeconds) return;
     logged_at_ = seconds;
     rate_.add(seconds, done_);
-    log::info("{}: {}", what_, progress_text(done_, total_, rate_.per_second()));
+    // Work that has passed its estimate must not look finished.
+    log::info("{}: {}", what_, progress_text(done_, done_ > total_ ? 0 : total_, rate_.per_second()));
   }
   // For work in `steps` steps whose bytes are not known before. Large steps come in runs.
   void add_step(uint64_t bytes, uint64_t steps) {
