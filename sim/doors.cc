@@ -30,19 +30,19 @@ Doors::Doors(size_t host, node::Node& node, const std::vector<SimLoop*>& loops, 
   std::vector<server::LoopServices> paced = services_;
   for (server::LoopServices& each : paced) each.kv = &paced_.emplace_back(*each.loop, *each.kv, node.traffic());
   env::Network& network = loops[0]->world().network();
-  resp_ =
-      Door::open(network, services_,
-                 {.listen = address_of(host, Port::kResp),
-                  .waiting_bytes = waiting_bytes,
-                  .broadcast = std::bind_front(&node::Node::broadcast, &node),
-                  .process = {.check_memory = [&node] { return node.check_memory(); }, .room = node.memory_room()},
-                  .sentinel = {.node = node.identity().name},
-                  .nodes = {.self = node.identity().node,
-                            .others = std::bind_front(&node::Node::other_nodes, &node),
-                            .call = std::bind_front(&node::Node::call_door, &node),
-                            .multicast = std::bind_front(&node::Node::multicast, &node),
-                            .call_behind_messages = std::bind_front(&node::Node::call_door_behind_messages, &node)}})
-          .value();
+  resp_ = Door::open(network, services_,
+                     {.listen = address_of(host, Port::kResp),
+                      .waiting_bytes = waiting_bytes,
+                      .broadcast = std::bind_front(&node::Node::broadcast, &node),
+                      .process = {.check_memory = [&node] { return node.check_memory(); }, .room = node.memory_room()},
+                      .sentinel = {.node = node.identity().name},
+                      .nodes = {.self = node.identity().node,
+                                .others = std::bind_front(&node::Node::other_nodes, &node),
+                                .call = std::bind_front(&node::Node::call_door, &node),
+                                .multicast = std::bind_front(&node::Node::multicast, &node),
+                                .call_behind_messages = std::bind_front(&node::Node::call_door_behind_messages, &node),
+                                .is_shut_out = [&node] { return node.admin(0).is_shut_out(); }}})
+              .value();
   const node::Identity& self = node.identity();
   wire_ =
       server::wire::Door::open(network, paced, node.cluster_map(),

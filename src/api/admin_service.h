@@ -150,6 +150,8 @@ class AdminService {
   // Checks whether this node can serve: a leader is known, a linearizable read succeeds, no replica has stopped, and
   // the node is not draining.
   virtual void readiness(ChecksDone done) = 0;
+  // Whether more nodes refuse this one than accept it, as after its removal. Thread-safe.
+  virtual bool is_shut_out() const { return false; }
   // The cluster as this node knows it, which may be slightly outdated. `num` 0 means the newest configuration. Older
   // ones come without plans and measurements. kNotFound: the configuration is no longer kept, or does not exist yet.
   virtual void cluster(ConfigNum num, ClusterDone done) = 0;

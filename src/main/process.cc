@@ -349,7 +349,8 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                           .others = std::bind_front(&node::Node::other_nodes, node_.get()),
                           .call = std::bind_front(&node::Node::call_door, node_.get()),
                           .multicast = std::bind_front(&node::Node::multicast, node_.get()),
-                          .call_behind_messages = std::bind_front(&node::Node::call_door_behind_messages, node_.get())},
+                          .call_behind_messages = std::bind_front(&node::Node::call_door_behind_messages, node_.get()),
+                          .is_shut_out = [this] { return node_->admin(0).is_shut_out(); }},
                 .hides_cluster = options.hides_cluster,
                 .idle_timeout = options.resp_idle_timeout}));
   node_settings_->attach(settings, *node_, fit);

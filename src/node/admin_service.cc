@@ -166,6 +166,8 @@ class LoopAdminService final : public api::AdminService {
 
   void count_expiries(api::ExpiriesDone done) override { count_expiries_from(0, {}, std::move(done)); }
 
+  bool is_shut_out() const override { return shared_.registry.is_shut_out(); }
+
   void readiness(api::ChecksDone done) override {
     status([this, done = std::move(done)](const api::NodeStatus& status) mutable {
       std::vector<api::Check> checks;
@@ -197,8 +199,6 @@ class LoopAdminService final : public api::AdminService {
       checks.push_back(
           {.name = "log_has_space", .ok = !log_full, .detail = log_full ? "no space left on the disk of the log" : ""});
       const bool serves = std::all_of(checks.begin(), checks.end(), [](const api::Check& check) { return check.ok; });
-      if (!serves && !refusal.empty())
-        checks.push_back({.name = "accepted_by_peers", .ok = false, .detail = shared_.registry.refusal()});
       // A restore reaches the cluster by the same addresses as clients do, so its nodes must not seem unready.
       if (!serves || status.upkeep->restore) return done(std::move(checks));
       check_read(parts_.workers, worker_, kv_,

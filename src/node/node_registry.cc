@@ -39,6 +39,7 @@ void NodeRegistry::greeted(NodeId node, const std::string& name, const std::stri
 void NodeRegistry::forget_addresses(NodeId node) {
   const std::lock_guard lock(mutex_);
   faults_.erase(node);
+  linked_.erase(node);
   const auto found = records_.find(node);
   if (found == records_.end() || found->second.addresses.empty()) return;
   found->second.addresses.clear();
@@ -52,6 +53,7 @@ void NodeRegistry::erase(NodeId node) {
   removed_.insert(node);
   traffic_.forget(node);
   faults_.erase(node);
+  linked_.erase(node);
   if (records_.erase(node) != 0) ++generation_;
 }
 
@@ -104,6 +106,7 @@ bool NodeRegistry::set_fault(NodeId node, Fault fault, const std::string& why) {
   constexpr size_t kReasonsMax = 16;
   const std::lock_guard lock(mutex_);
   if (!removed_.contains(node)) traffic_.add(node, {.failures = 1});
+  linked_.erase(node);
   Faults& faults = faults_[node];
   faults.newest = fault;
   faults.why = why;
@@ -114,6 +117,7 @@ bool NodeRegistry::set_fault(NodeId node, Fault fault, const std::string& why) {
 void NodeRegistry::clear_faults(NodeId node) {
   const std::lock_guard lock(mutex_);
   faults_.erase(node);
+  linked_.insert(node);
 }
 
 bool NodeRegistry::has_fault(NodeId node) const {
@@ -133,6 +137,12 @@ std::string NodeRegistry::refusal_of(NodeId node) const {
   const std::lock_guard lock(mutex_);
   const auto found = faults_.find(node);
   return found == faults_.end() || found->second.newest == Fault::kUnreachable ? std::string() : found->second.why;
+}
+
+bool NodeRegistry::is_shut_out() const {
+  const std::lock_guard lock(mutex_);
+  const auto refuses = [](const auto& each) { return each.second.newest == Fault::kRefusesThisNode; };
+  return std::ranges::count_if(faults_, refuses) > std::ssize(linked_);
 }
 
 uint64_t NodeRegistry::generation() const {

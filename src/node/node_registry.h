@@ -56,6 +56,8 @@ class NodeRegistry {
   std::string refusal() const;
   // Why a node refuses this one, or this one rejects it. Empty if neither does.
   std::string refusal_of(NodeId node) const;
+  // See api::AdminService::is_shut_out().
+  bool is_shut_out() const;
 
   PeerTraffic& traffic() const { return traffic_; }
 
@@ -72,6 +74,7 @@ class NodeRegistry {
   std::map<NodeId, std::set<std::string, std::less<>>> left_;
   std::set<NodeId> removed_;         // guarded by mutex_
   std::map<NodeId, Faults> faults_;  // guarded by mutex_
+  std::set<NodeId> linked_;          // guarded by mutex_: the nodes whose link has been up since its last fault
   std::multiset<NodeId> partners_;   // guarded by mutex_
   uint64_t generation_ = 1;          // guarded by mutex_
   mutable PeerTraffic traffic_;

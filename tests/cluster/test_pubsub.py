@@ -387,3 +387,14 @@ def test_answers_are_those_of_redis():
         finally:
             server.kill()
             server.wait()
+
+
+def test_a_removed_node_disconnects_its_subscribers():
+    with Cluster(4, flags=["--replication", "3"]) as cluster:
+        with socket.create_connection(("127.0.0.1", cluster.nodes[3].resp), 60) as subscriber:
+            replies = subscriber.makefile("rb")
+            subscriber.sendall(b"SUBSCRIBE news\r\n")
+            assert [replies.readline() for _ in range(6)][-1] == b":1\r\n"
+            cluster.ctl("node", "drain", "n4", "--yes", "--wait")
+            cluster.ctl("node", "remove", "n4", "--yes")
+            assert replies.read() == b""

@@ -47,16 +47,6 @@ uint16_t Keeper::steps_for(const store::Head& head) const {
                                                    : kStepsMax);
 }
 
-// A node that was removed learns so only from the refusals of the others. Its watchers would wait for ever.
-void Keeper::note_leader(bool has_leader) {
-  Facts& facts = context_.facts;
-  facts.has_leader = has_leader;
-  if (has_leader) return void(facts.is_shut_out = false);
-  context_.services.admin->readiness(context_.lifetime.guard([&facts](const std::vector<api::Check>& checks) {
-    facts.is_shut_out = !facts.has_leader && std::ranges::contains(checks, "accepted_by_peers", &api::Check::name);
-  }));
-}
-
 void Keeper::note_facts(const Outcome& outcome) {
   Facts& facts = context_.facts;
   const store::Head& head = outcome.head;
@@ -83,7 +73,8 @@ void Keeper::hold_for_readers(const store::Head& head) {
 void Keeper::take(const Outcome& outcome, std::optional<MonoTime> ticked_at) {
   Facts& facts = context_.facts;
   const store::Head& head = outcome.head;
-  if (!ticked_at) note_leader(!api::is_outage(outcome.error));
+  if (!ticked_at) facts.has_leader = !api::is_outage(outcome.error);
+  facts.is_shut_out = !facts.has_leader && context_.services.admin->is_shut_out();
   facts.is_importing = outcome.refusal == store::Refusal::kImporting;
   if (!outcome.ok()) return timer_.start(facts.has_leader ? kTickTime : kCreationPause, [this] { look(); });
   note_facts(outcome);

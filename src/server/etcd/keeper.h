@@ -24,7 +24,6 @@ class Keeper {
   void create_keyspace();
   // `ticked_at`: when the Tick was sent whose outcome this is.
   void take(const Outcome& outcome, std::optional<MonoTime> ticked_at);
-  void note_leader(bool has_leader);
   void note_facts(const Outcome& outcome);
   void hold_for_readers(const store::Head& head);
   // The ticks that the next command should take; 0: time does not matter to the store.

@@ -247,6 +247,8 @@ void AudienceExchange::tick() {
   }
   std::erase_if(tellers_, [](const auto& each) { return each.second.series == 0; });
   list_unknown();
+  // No message reaches such a node any more, and nothing else would tell its subscribers.
+  if (doors_.is_shut_out()) pubsub_.disconnect_all();
   const PubSubStats own = pubsub_.stats();
   const bool has_news = events_.stamp != 0 || own.channels + own.patterns + own.shard_channels != 0;
   if (has_news) loop_.now() + kNewsTick - spread_at_ >= pause ? spread() : tell_missed();

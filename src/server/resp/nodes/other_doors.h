@@ -35,6 +35,7 @@ struct NodeLinks {
   std::function<void(NodeId, std::string_view request, api::CallDone)> call = {};
   std::function<void(size_t loop, std::span<const NodeId>, std::string_view message)> multicast = {};
   std::function<void(size_t loop, NodeId, std::string_view request, api::CallDone)> call_behind_messages = {};
+  std::function<bool()> is_shut_out = {};  // see api::AdminService
 };
 
 class OtherDoors {
@@ -47,6 +48,7 @@ class OtherDoors {
   // Ascending. Thread-safe.
   std::vector<NodeId> nodes() const { return links_.others ? links_.others() : std::vector<NodeId>(); }
   // Call it on the loop with that number.
+  bool is_shut_out() const { return links_.is_shut_out && links_.is_shut_out(); }
   void multicast(size_t loop, std::span<const NodeId> to, std::string_view message) const {
     links_.multicast(loop, to, message);
   }

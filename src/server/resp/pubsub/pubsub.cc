@@ -309,12 +309,21 @@ void PubSub::count_listener(SubscriptionKind kind, std::string_view name, bool c
 }
 
 void PubSub::disconnect_listeners(int database) {
-  const auto disconnect = [database](const Part& part) {
-    for (const SubscriptionKind kind : {SubscriptionKind::kChannel, SubscriptionKind::kPattern}) {
+  disconnect_if([database](SubscriptionKind kind, std::string_view name) {
+    return may_match(kind, name, events_prefix(database, EventChannel::kKeyspace)) ||
+           may_match(kind, name, events_prefix(database, EventChannel::kKeyevent));
+  });
+}
+
+void PubSub::disconnect_all() {
+  disconnect_if([](SubscriptionKind, std::string_view) { return true; });
+}
+
+void PubSub::disconnect_if(const std::function<bool(SubscriptionKind, std::string_view name)>& matches) {
+  const auto disconnect = [matches](const Part& part) {
+    for (const SubscriptionKind kind : kSubscriptionKinds) {
       for (const auto& [name, subscribers] : part.subscribers[place_of(kind)]) {
-        const bool matches = may_match(kind, name, events_prefix(database, EventChannel::kKeyspace)) ||
-                             may_match(kind, name, events_prefix(database, EventChannel::kKeyevent));
-        if (!matches) continue;
+        if (!matches(kind, name)) continue;
         for (Subscriber* const each : subscribers) each->disconnect();
       }
     }

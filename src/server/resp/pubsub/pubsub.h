@@ -114,6 +114,7 @@ class PubSub {
   void when_delivered(size_t loop, env::Task done);
   // Disconnects the subscribers that may get events of this database.
   void disconnect_listeners(int database);
+  void disconnect_all();
 
   // The channels with subscribers that match `pattern`, sorted.
   std::vector<std::string> names(SubscriptionKind kind, std::string_view pattern) const;
@@ -158,6 +159,7 @@ class PubSub {
   // REQUIRES: mutex_ is held.
   void note_changed(SubscriptionKind kind, const std::string& name);
   void count_listener(SubscriptionKind kind, std::string_view name, bool comes);
+  void disconnect_if(const std::function<bool(SubscriptionKind, std::string_view name)>& matches);
 
   std::vector<std::unique_ptr<Part>> parts_;
   std::function<void()> on_listeners_changed_;
