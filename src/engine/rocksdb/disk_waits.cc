@@ -14,7 +14,7 @@ constexpr std::chrono::nanoseconds kCountedWaitMax = std::chrono::milliseconds(1
 constexpr int64_t kLookupsAveraged = 256;
 // It costs about this much to hand a lookup to another thread.
 constexpr std::chrono::nanoseconds kSlowAverage = std::chrono::microseconds(10);
-// Data in the layers causes no lookups that could lower the average.
+// Keys in the layers cause no lookups that could lower the average.
 constexpr std::chrono::seconds kWaitRemembered{2};
 // One command may make hundreds of lookups in the blocks that it has waited for, and again after its rehearsal. They
 // lower the average just before the next command asks.
@@ -49,6 +49,14 @@ void DiskWaits::note(Family family, uint64_t blocks, Clock::duration time, Clock
   if (!has_waited) return;
   own.last_wait.store(now, std::memory_order_relaxed);
   if (is_slow_on_average(family)) own.stays_slow_until = now + kStaysSlow;
+}
+
+void DiskWaits::note_hits(Family family, uint64_t lookups) {
+  std::atomic<int64_t>& shared = families_[static_cast<size_t>(family)].sum;
+  int64_t sum = shared.load(std::memory_order_relaxed);
+  if (sum < kLookupsAveraged) return;
+  for (; lookups > 0; --lookups) sum -= sum / kLookupsAveraged;
+  shared.store(sum, std::memory_order_relaxed);
 }
 
 void DiskWaits::note_value(size_t bytes) {

@@ -37,6 +37,8 @@ class DiskWaits {
 
   // A lookup has ended at `now`. It has taken `time`, and loaded so many blocks that RocksDB's cache lacked.
   void note(Family family, uint64_t blocks, Clock::duration time, Clock::time_point now);
+  // So many lookups were answered from memory.
+  void note_hits(Family family, uint64_t lookups);
   // Whether a lookup waits so long on average, or did a moment ago, that another thread should do it first.
   bool is_slow(Family family) const;
   bool is_slow(Family family, Clock::time_point now) const;

@@ -53,6 +53,14 @@ TEST_F(Waits, a_store_recovers_by_fast_lookups_or_by_none) {
   EXPECT_FALSE(is_slow());
 }
 
+TEST_F(Waits, rare_waits_among_hits_in_memory_make_no_store_slow) {
+  for (int i = 0; i < 100; ++i) {
+    look_up(1, 1, microseconds(1'000));
+    EXPECT_FALSE(is_slow());
+    waits.note_hits(Family::kParts, 256);
+  }
+}
+
 TEST_F(Waits, the_many_lookups_of_one_command_do_not_hide_its_waits) {
   look_up(3, 1, microseconds(1'000));
   look_up(4'000, 0, microseconds(2));

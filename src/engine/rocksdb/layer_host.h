@@ -29,6 +29,8 @@ class StoredGroup {
   virtual Result<bool> get(Family family, std::string_view key, PinnedValue& value) const = 0;
   virtual Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const = 0;
   virtual bool waits_for_disk(Family family) const = 0;
+  // The layers have answered so many lookups, which lowers the average wait.
+  virtual void note_hits(Family, uint64_t /*lookups*/) const {}
   // kWalk: for a short iteration. It fills the cache, and starts a compaction if it meets many deleted keys.
   enum class Use : uint8_t { kWalk, kCopy };
   virtual std::unique_ptr<Snapshot> snapshot(Use use) const = 0;

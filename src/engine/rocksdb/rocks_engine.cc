@@ -86,6 +86,9 @@ Result<bool> RocksEngine::get(Family family, std::string_view key, PinnedValue& 
   Found found = open_->find(family, key, value);
   if (found == Found::kNothing) found = find_below_open(family, key, value);
   if (found == Found::kNothing) return stored_->get(family, key, value);
+  // Otherwise a queue that meets a cold page now and then would have each of its commands rehearsed.
+  constexpr uint64_t kHitsAtOnce = 64;
+  if (family == Family::kParts && ++part_hits_ % kHitsAtOnce == 0) stored_->note_hits(family, kHitsAtOnce);
   return found == Found::kPut;
 }
 

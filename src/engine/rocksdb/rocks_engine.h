@@ -89,6 +89,7 @@ class RocksEngine final : public Engine {
   std::optional<LayerHost::Time> erased_much_at_;  // in the open layer
   Batch read_;                                     // see note_read()
   uint64_t reads_ = 0;
+  uint64_t part_hits_ = 0;        // in the layers
   std::vector<Lookup*> missing_;  // of multi_get()
 };
 

@@ -26,6 +26,7 @@ class RocksGroup final : public StoredGroup {
   Result<bool> get(Family family, std::string_view key, PinnedValue& value) const override;
   Status multi_get(std::span<Lookup* const> lookups, size_t bytes_max) const override;
   bool waits_for_disk(Family family) const override { return waits_.is_slow(family); }
+  void note_hits(Family family, uint64_t lookups) const override { waits_.note_hits(family, lookups); }
   std::unique_ptr<Snapshot> snapshot(Use use) const override;
   Result<bool> get_durable(Family family, std::string_view key, std::string& value) const override;
   uint64_t approximate_count(Family family, std::string_view low, std::string_view high) const override;
