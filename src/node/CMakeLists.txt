@@ -16,7 +16,7 @@ flux_library(node
 target_compile_definitions(flux_node PRIVATE FLUX_VERSION="${PROJECT_VERSION}")
 
 flux_test(node
-  SOURCES cluster_clock_test.cc memory_pressure_test.cc node_test.cc
+  SOURCES cluster_clock_test.cc memory_pressure_test.cc node_registry_test.cc node_test.cc
     upkeep/cut_judge_test.cc upkeep/piece_order_test.cc upkeep/quota_ledger_test.cc ../ctrl/testing/controller.cc
   DEPS node env_testing)
 

@@ -114,7 +114,13 @@ bool NodeRegistry::set_fault(NodeId node, Fault fault, const std::string& why) {
   return faults.all.insert(why).second;
 }
 
-void NodeRegistry::clear_faults(NodeId node) {
+void NodeRegistry::set_unused(NodeId node) {
+  const std::lock_guard lock(mutex_);
+  faults_.erase(node);
+  linked_.erase(node);
+}
+
+void NodeRegistry::set_linked(NodeId node) {
   const std::lock_guard lock(mutex_);
   faults_.erase(node);
   linked_.insert(node);

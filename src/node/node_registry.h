@@ -49,8 +49,9 @@ class NodeRegistry {
   };
   // Records why the link to a node is down. Returns false if that was recorded before, since the link was last up.
   bool set_fault(NodeId node, Fault fault, const std::string& why);
-  // Records that the link is up.
-  void clear_faults(NodeId node);
+  // Both forget the faults: the link is up, or was closed because nobody used it.
+  void set_linked(NodeId node);
+  void set_unused(NodeId node);
   bool has_fault(NodeId node) const;
   // Names one of the nodes that refuse this one, and its reason. Empty if none does.
   std::string refusal() const;
@@ -74,7 +75,7 @@ class NodeRegistry {
   std::map<NodeId, std::set<std::string, std::less<>>> left_;
   std::set<NodeId> removed_;         // guarded by mutex_
   std::map<NodeId, Faults> faults_;  // guarded by mutex_
-  std::set<NodeId> linked_;          // guarded by mutex_: the nodes whose link has been up since its last fault
+  std::set<NodeId> linked_;          // guarded by mutex_: the nodes whose link is up
   std::multiset<NodeId> partners_;   // guarded by mutex_
   uint64_t generation_ = 1;          // guarded by mutex_
   mutable PeerTraffic traffic_;

@@ -166,7 +166,7 @@ std::unique_ptr<net::PeerLink> PeerLinks::make_link(NodeId peer, const env::Addr
     if (channel == net::Channel::kBulk) return;
     if (channel == net::Channel::kMessages) {
       if (!is_routine) log::info("link to node {} is up", peer);
-      registry_.clear_faults(peer);
+      registry_.set_linked(peer);
     }
     events_.up(peer);
   };
@@ -270,7 +270,7 @@ void PeerLinks::close_unused() {
     const Micros round_trip = links.messages.link != nullptr ? links.messages.link->round_trip() : Micros(0);
     last_round_trips_.erase(peer);
     if (round_trip >= raft::Distances::kRoundTripMin) last_round_trips_[peer] = round_trip;
-    registry_.clear_faults(peer);  // nothing would tell that the node is back
+    registry_.set_unused(peer);  // nothing would tell that the node is back
     return true;
   });
 }
