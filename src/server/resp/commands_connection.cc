@@ -75,7 +75,7 @@ static void cmd_reset(Session& session, Arguments) {
   session.info().name.clear();
   session.settings().protocol = 2;
   session.settings().reads_served = Served::kByLeader;
-  session.history() = {.seen_since = session.replies().next()};
+  session.history() = {.seen_since = session.replies().next(), .messages = session.history().messages};
   session.set_read_level({});
   session.settings().durability = ReplicationMode::kAsync;
   session.settings().set_cross_group(api::CrossGroup::kDefault, session.context());
