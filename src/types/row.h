@@ -14,7 +14,6 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <ranges>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -108,8 +107,9 @@ std::vector<std::string> slices_of(std::string_view arguments) {
   if (!decode_arguments(arguments, command)) return {};
   const auto all = std::move(command.named());
   std::vector<std::string> slices;
-  for (const auto some : all | std::views::chunk(slice_size(all.size()))) {
-    command.named().assign(some.begin(), some.end());
+  const size_t size = slice_size(all.size());
+  for (size_t first = 0; first < all.size(); first += size) {
+    command.named().assign(all.data() + first, all.data() + std::min(first + size, all.size()));
     append_fields<T>(slices.emplace_back(), command);
   }
   return slices;
