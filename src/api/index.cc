@@ -53,6 +53,7 @@ Status IndexDefinition::check() const {
 }
 
 ClusterVersion IndexDefinition::version_needed() const {
+  if (takes_large_documents) return version_of(Numbering::kIndexFlag, 1);
   if (std::ranges::any_of(schema, &IndexField::indexes_empty)) return version_of(Numbering::kIndexFieldFlag, 3);
   if (std::ranges::any_of(schema, &IndexField::indexes_missing)) return version_of(Numbering::kIndexFieldFlag, 2);
   return kVersion2;

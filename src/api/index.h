@@ -55,6 +55,8 @@ struct IndexDefinition {
   std::vector<IndexField> schema = {};
   // At the controller: nobody has yet compared the values that its unique fields had before.
   bool is_unchecked = false;
+  // Indexes of cluster version 3 leave out a JSON document above 1 MiB.
+  bool takes_large_documents = false;
 
   bool has_prefix_of(std::string_view key) const {
     return std::ranges::any_of(prefixes, [key](const std::string& prefix) { return key.starts_with(prefix); });
@@ -72,7 +74,7 @@ struct IndexDefinition {
 
   static void fields(auto& self, auto& io) {
     io(self.id, self.keyspace.id, self.keyspace.kind, self.name, self.source, self.prefixes, self.schema,
-       self.is_unchecked);
+       flags(self.is_unchecked, self.takes_large_documents));
   }
   bool operator==(const IndexDefinition&) const = default;
 };

@@ -28,6 +28,7 @@ enum class Numbering : uint8_t {
   kTxnStep,     // docs/formats/transactions.md
   kTxnEffect,
   kIndexFieldFlag,  // the place of a bit that came later than indexes; docs/formats/indexes.md
+  kIndexFlag,       // likewise, of a whole index
 };
 
 struct FormatVersion {
@@ -104,6 +105,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kControllerCommand, 55, 55, kVersion4},  // recover behind groups
     {Numbering::kTxnEffect, 8, 10, kVersion4},           // patches
     {Numbering::kControllerCommand, 56, 59, kVersion4},  // start, promote and remove a member, choose a leader
+    {Numbering::kIndexFlag, 1, 1, kVersion4},            // takes large documents
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

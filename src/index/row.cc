@@ -141,7 +141,8 @@ Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Stor
     const std::string beginning = string.read(0, 64);
     const bool is_document = trim(beginning).starts_with('{') || trim(beginning).starts_with('[');
     if (!is_document && context.ok()) return std::optional<Row>();
-    string.size() > kDocumentBytesMax ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string.whole());
+    const size_t bytes_max = index.takes_large_documents ? api::kValueBytesMax : kDocumentBytesMax;
+    string.size() > bytes_max ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string.whole());
   }
   FLUX_RETURN_IF_ERROR(context.failure);
   if (read_bytes != nullptr) *read_bytes += maker.read_bytes();

@@ -13,7 +13,7 @@ namespace flux::index {
 
 // A key beyond these limits counts as bad.
 inline constexpr size_t kTermsPerKeyMax = 1'024;
-inline constexpr size_t kDocumentBytesMax = 1_MiB;
+inline constexpr size_t kDocumentBytesMax = 1_MiB;  // of a field, and see IndexDefinition::takes_large_documents
 
 struct Row {
   struct Term {

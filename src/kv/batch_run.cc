@@ -323,8 +323,11 @@ Result<std::vector<std::string>> BatchRun::claims_of(const api::IndexDefinition&
   if (!record) return claims;
   FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, state_.draft, key, *record));
   if (row && row->lacks_unique_terms)
-    return nothing_written(ErrorCode::kTooLarge,
-                           "a key has too many unique values, or one in more than 1 MiB or 128 levels");
+    return nothing_written(
+        ErrorCode::kTooLarge,
+        index.takes_large_documents
+            ? "a key has too many unique values, one of more than 1 MiB, or one in more than 16 MiB or 128 levels"
+            : "a key has too many unique values, or one in more than 1 MiB or 128 levels");
   if (row) index::append_claims(index, *row, executor_.now(), claims);
   return claims;
 }

@@ -185,6 +185,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
     api::IndexDefinition index{0, keyspace_, call_.name, create.source, create.prefixes, create.schema};
     if (index.prefixes.empty()) index.prefixes.emplace_back();
     index.is_unchecked = index.has_unique_field();
+    index.takes_large_documents = index.source == api::IndexSource::kJson && admin_.cluster_version() >= kVersion4;
     FLUX_RETURN_IF_ERROR(index.check());
     for (const api::IndexField& field : index.schema) {
       if (index.source != api::IndexSource::kJson) break;

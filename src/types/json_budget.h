@@ -36,6 +36,7 @@ class Budget {
     if (failure_.ok()) failure_ = std::move(why);
   }
   bool ok() const { return keys_ != nullptr ? keys_->ok() : failure_.ok(); }
+  ClusterVersion cluster_version() const { return keys_ != nullptr ? keys_->cluster_version() : kNewestVersion; }
   // The first argument of fail().
   const Status& failure() const { return failure_; }
 

@@ -19,7 +19,7 @@ void take_json_reply_format(Args& args, std::string_view name) {
 
 json::JsonPath json_path_of(std::string_view text, json::Budget& budget) {
   if (!budget.spend(std::min(text.size(), json::kPathBytesMax))) return {};
-  Result<json::JsonPath> path = json::JsonPath::parse(text);
+  Result<json::JsonPath> path = json::JsonPath::parse(text, budget.cluster_version());
   return path.ok() ? *std::move(path) : (budget.fail(path.status()), json::JsonPath());
 }
 

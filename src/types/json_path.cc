@@ -13,7 +13,7 @@ namespace {
 
 class PathParser {
  public:
-  explicit PathParser(std::string_view text) : scanner_{text} {}
+  PathParser(std::string_view text, ClusterVersion version) : scanner_{text}, version_(version) {}
 
   Result<JsonPath> parse() && {
     const std::string_view text = scanner_.text;
@@ -63,7 +63,12 @@ class PathParser {
 
   Status take_choice(Step& step, size_t depth) {
     if (take("*")) return {};
-    if (take("?")) return take_any(step.choice.emplace<Filter>(), depth + 1);
+    if (take("?")) {
+      scanner_.skip_spaces();
+      const bool opens_at_once = is_at("(") && version_ >= kVersion4;
+      filter_begin_ = opens_at_once ? scanner_.at : SIZE_MAX;
+      return take_any(step.choice.emplace<Filter>(), depth + 1);
+    }
     if (is_at_string()) {
       Step::Names& names = step.choice.emplace<Step::Names>();
       do {
@@ -129,7 +134,7 @@ class PathParser {
 
   Status take_test(Filter& filter, size_t depth) {
     if (take("(")) {
-      FLUX_RETURN_IF_ERROR(take_any(filter, depth + 1));
+      FLUX_RETURN_IF_ERROR(take_any(filter, scanner_.at - 1 == filter_begin_ ? depth : depth + 1));
       return take(")") ? Status() : error("expected ')' or an operator");
     }
     FLUX_RETURN_IF_ERROR(take_operand(filter.operands.emplace_back(), depth));
@@ -161,11 +166,15 @@ class PathParser {
   }
 
   Scanner scanner_;
+  const ClusterVersion version_;
+  size_t filter_begin_ = SIZE_MAX;  // the place of the parenthesis that belongs to the newest `?`
 };
 
 }  // namespace
 
-Result<JsonPath> JsonPath::parse(std::string_view text) { return PathParser(text).parse(); }
+Result<JsonPath> JsonPath::parse(std::string_view text, ClusterVersion version) {
+  return PathParser(text, version).parse();
+}
 
 bool JsonPath::is_static() const {
   return std::ranges::all_of(steps, [](const Step& step) {

@@ -23,7 +23,7 @@
 namespace flux::types::json {
 
 inline constexpr size_t kPathBytesMax = 64_KiB;
-inline constexpr size_t kFilterDepthMax = 16;  // of filters and parentheses
+inline constexpr size_t kFilterDepthMax = 16;  // of filters, and of parentheses inside them
 inline constexpr size_t kMatchesMax = api::kElementsPerCommandMax;
 
 struct Step;
@@ -60,8 +60,8 @@ struct JsonPath {
   std::vector<Step> steps;
   bool is_legacy = false;  // a command answers for one value, and not with an array
 
-  // kInvalidArgument, with a position.
-  static Result<JsonPath> parse(std::string_view text);
+  // kInvalidArgument, with a position. Before cluster version 4, the parentheses of `?(...)` count as a further level.
+  static Result<JsonPath> parse(std::string_view text, ClusterVersion version = kNewestVersion);
   static bool is_legacy_text(std::string_view text) {
     return text != "$" && !text.starts_with("$.") && !text.starts_with("$[");
   }

@@ -79,6 +79,22 @@ TEST(JsonPath, names_the_place_of_an_error) {
   EXPECT_EQ(matches_of("$[?(@=~@)]", R"(["(", "a"])"), R"("a")");
 }
 
+TEST(JsonPath, sixteen_filters_may_be_nested_with_or_without_parentheses) {
+  const auto nested = [](size_t levels, std::string_view open, std::string_view close) {
+    std::string path = "$";
+    for (size_t i = 0; i < levels; ++i) path.append("[?").append(open).append("@");
+    for (size_t i = 0; i < levels; ++i) path.append(close).append("]");
+    return path;
+  };
+  for (const auto& [open, close] : {std::pair("", ""), std::pair("(", ")"), std::pair(" ( ", " ) ")}) {
+    EXPECT_TRUE(JsonPath::parse(nested(16, open, close)).ok()) << open;
+    EXPECT_FALSE(JsonPath::parse(nested(17, open, close)).ok()) << open;
+  }
+  EXPECT_FALSE(JsonPath::parse(nested(9, "((", "))")).ok());
+  EXPECT_TRUE(JsonPath::parse(nested(8, "(", ")"), kVersion3).ok());
+  EXPECT_FALSE(JsonPath::parse(nested(9, "(", ")"), kVersion3).ok());
+}
+
 TEST(JsonPath, work_that_grows_exponentially_ends_with_the_budget) {
   const std::string deep = std::string(100, '[') + std::string(100, ']');
   std::string descents = "$", filters = "$";

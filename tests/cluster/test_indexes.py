@@ -355,7 +355,8 @@ def test_a_key_with_a_bad_value_keeps_its_unique_values():
             assert "unique field m" in error_of(client, *line.split()), line
         assert "too many" in error_of(client, "HSET", "b", "m", ",".join(map(str, range(2_000))))
         run(client, "FT.CREATE j ON JSON SCHEMA $.m AS m TAG UNIQUE")
-        assert "1 MiB" in error_of(client, "SET", "b", json.dumps({"m": "x", "text": "x" * (1 << 20)}))
+        assert "1 MiB" in error_of(client, "SET", "b", json.dumps({"m": "x" * (1 << 20) + "x"}))
+        assert "16 MiB" in error_of(client, "SET", "b", json.dumps({"m": "x", "text": "x" * (16 << 20)}))
         assert "128 levels" in error_of(client, "SET", "b", '{"m": "x", "deep": ' + "[" * 128 + "]" * 128 + "}")
         client.set("c", "{no JSON")
         client.hdel("a", "n")
