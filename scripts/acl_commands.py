@@ -23,20 +23,20 @@ OWN = [
     ("flux.rpc", ["slow"], 0),
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),
-    *[(name, ["write", "slow"], 3) for name in ("ft.create", "ft.drop", "ft.dropindex")],
-    *[(name, ["read", "slow"], 1) for name in ("ft._list", "ft.aggregate", "ft.info", "ft.search")],
+    *[(name, ["write", "slow", "search"], 3) for name in ("ft.create", "ft.drop", "ft.dropindex")],
+    *[(name, ["read", "slow", "search"], 1) for name in ("ft._list", "ft.aggregate", "ft.info", "ft.search")],
     *[(name, ["write", "hash", "fast"], 2)
       for name in ("hexpire", "hexpireat", "hpersist", "hpexpire", "hpexpireat", "hsetex")],
     *[(name, ["read", "hash", "fast"], 1) for name in ("hexpiretime", "hpexpiretime", "hpttl", "httl")],
     ("hgetdel", ["write", "hash", "fast"], 3),
     ("hgetex", ["write", "hash", "fast"], 3),
-    *[(f"json.{name}", ["read", "string", "slow"], 1)
+    *[(f"json.{name}", ["read", "string", "slow", "json"], 1)
       for name in ("arrindex", "arrlen", "debug|memory", "get", "mget", "objkeys", "objlen", "resp", "strlen", "type")],
-    *[(f"json.{name}", ["write", "string", "slow"], 3)
+    *[(f"json.{name}", ["write", "string", "slow", "json"], 3)
       for name in ("arrappend", "arrinsert", "arrpop", "arrtrim", "clear", "del", "forget", "merge", "mset",
                    "numincrby", "nummultby", "numpowby", "set", "strappend", "toggle")],
     ("json.debug", ["slow"], 0),
-    ("json.debug|help", ["string", "slow"], 0),
+    ("json.debug|help", ["string", "slow", "json"], 0),
     ("msetex", ["write", "string", "slow"], 2),
     ("script|show", ["slow", "scripting"], 0),
     ("sentinel", ["slow"], 0),
@@ -74,7 +74,7 @@ def rows(command: list) -> list:
 def main() -> None:
     server = redis.Redis(port=int(sys.argv[1]))
     server.response_callbacks.clear()
-    names = [name.decode() for name in server.execute_command("ACL", "CAT")]
+    names = [name.decode() for name in server.execute_command("ACL", "CAT")] + ["json", "search"]
     table = [(name, categories, (keys, 0), (keys, 0), False) for name, categories, keys in OWN]
     for command in server.execute_command("COMMAND"):
         table += rows(command)

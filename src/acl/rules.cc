@@ -14,6 +14,7 @@ namespace {
 constexpr uint8_t kBoth = kReads | kWrites;
 constexpr std::string_view kSyntax = "Syntax error";
 constexpr std::string_view kUnknown = "Unknown command or category name in ACL";
+constexpr std::string_view kNoDatabases = "Rules that confine a user to some databases are not supported";
 constexpr std::string_view kBadHash =
     "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
 
@@ -93,6 +94,8 @@ enum class Names : uint8_t { kMustExist, kAny };
 
 Status apply_to(Selector& selector, std::string_view modifier, Names names) {
   const std::string word = lower(modifier);
+  if (word == "alldbs") return {};  // as Valkey prints every user who is not confined to some databases
+  if (word == "resetdbs" || word.starts_with("db=")) return refuse(kNoDatabases);
   if (word == "allkeys" || word == "~*" || word == "resetkeys") {
     selector.all_keys = word != "resetkeys";
     selector.keys.clear();

@@ -82,6 +82,32 @@ def test_events_name_the_command_and_rules_see_only_keys():
             assert "NoPermission" in clerk(line), line
 
 
+def test_a_document_has_events_of_the_class_of_modules_and_a_category_of_its_own():
+    with Cluster(1) as cluster:
+        client, listener, clerk = (Client(cluster.nodes[0].resp) for _ in range(3))
+        assert client("CONFIG SET notify-keyspace-events Kd") == "OK"
+        listener("SUBSCRIBE __keyspace@0__:d")
+        for line in ("SET d {}", "JSON.SET d $ {}", "EXPIRE d 100", "JSON.SET d $.a 1", "JSON.NUMINCRBY d a 1"):
+            client(line)
+        assert [listener.reply()[2] for _ in range(3)] == ["json.set", "json.set", "json.numincrby"]
+        assert client("ACL SETUSER clerk on nopass ~* alldbs -@all +@json +@search") == clerk("AUTH clerk any") == "OK"
+        assert clerk("JSON.GET d a") == "2" and clerk("FT._LIST") == [] and "NoPermission" in clerk("GET d")
+        assert client("ACL SETUSER clerk +@all -@json") == "OK" and "NoPermission" in clerk("JSON.GET d")
+
+
+def test_an_index_has_a_large_document_and_nine_filters_are_nested():
+    for engine in ("memory", "rocksdb"):
+        with Cluster(1, engine, SPREAD) as cluster:
+            client = Client(cluster.nodes[0].resp)
+            text = json.dumps({"state": "x" * 3_000_000, "thread": "t1", "in": [[[[[[[[[[1]]]]]]]]]]})
+            assert client("JSON.SET", "early", "$", text) == "OK"
+            assert client("FT.CREATE i ON JSON SCHEMA $.thread AS thread TAG") == "OK"
+            assert client("JSON.SET", "late", "$", text) == "OK"
+            wait_for("both documents", lambda: sorted(found(client, "@thread:{t1}")) == ["early", "late"])
+            assert client('JSON.SET late $.thread "t2"') == "OK" and found(client, "@thread:{t2}") == ["late"]
+            assert client("JSON.GET", "late", "$.in" + "[?(@" * 9 + ")]" * 9) == "[[[[[[[[[[1]]]]]]]]]]"
+
+
 def test_a_user_who_may_only_write_cannot_ask_a_document_by_paths():
     with Cluster(1) as cluster, Gateway(cluster) as gateway:
         assert Client(cluster.nodes[0].resp)("ACL SETUSER blind on nopass %W~* +@all") == "OK"

@@ -87,6 +87,7 @@ AUTH p
 PING
 """
 
+CATEGORIES_OF_MODULES = (b"json", b"search")
 NOT_IN_REDIS_7_0 = (b"flux.", b"hgetdel", b"hgetex", b"hsetex", b"hexpire", b"hpexpire", b"hpersist", b"httl", b"hpttl",
                     b"delex", b"delifeq", b"digest", b"msetex", b"waitaof", b"xackdel", b"xdelex", b"ft.", b"json.",
                     b"sentinel", b"commandlog", b"xcfgset", b"client|capa", b"client|no-touch", b"client|scope",
@@ -171,7 +172,7 @@ def split_quoted(line):
 def normal(answer):
     """Redis 7.0 describes commands anew in ACL LIST, and hashes passwords with SHA-256: these parts are left out."""
     if isinstance(answer, list):
-        return [normal(each) for each in answer]
+        return [normal(each) for each in answer if each not in CATEGORIES_OF_MODULES]
     if isinstance(answer, bytes) and answer.startswith(b"user "):
         return b" ".join(w for w in answer.split() if not w.startswith((b"#", b"+", b"-", b"(")) and not w.endswith(b")"))
     return answer

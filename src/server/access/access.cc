@@ -239,7 +239,7 @@ void Access::propose(const std::shared_ptr<Change>& change) {
 void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, std::string name,
                          std::vector<std::string> modifiers, Done done, Exists exists) {
   std::string shown = without_secrets(modifiers);
-  auto make = [name, exists,
+  auto make = [name, exists, version = admin.cluster_version(),
                modifiers = std::move(modifiers)](const UserTable& users) -> Result<std::map<std::string, std::string>> {
     for (const std::string& each : modifiers) {
       if (!lower(each).starts_with("as:") || users.find(each.substr(3)) != nullptr) continue;
@@ -251,6 +251,10 @@ void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, s
       return Status(ErrorCode::kAlreadyExists, "this user exists already");
     if (exists == Exists::kYes && present == nullptr) return Status(ErrorCode::kNotFound, "there is no such user");
     FLUX_TRY(std::string rules, edit_rules(present != nullptr ? present->text : std::string(), modifiers));
+    // Older nodes would ignore these categories, also where a rule forbids them.
+    for (const char* const rule : {" +@json", " -@json", " +@search", " -@search"}) {
+      if (rules.contains(rule)) FLUX_RETURN_IF_ERROR(check_version_reached(kVersion4, version));
+    }
     return std::map<std::string, std::string>{{name, std::move(rules)}};
   };
   propose(std::make_shared<Change>(

@@ -32,6 +32,7 @@ constexpr EventClasses kOfHash = class_of('h');
 constexpr EventClasses kOfCollections = class_of('l') | class_of('s') | class_of('z') | class_of('t');
 constexpr EventClasses kExpired = class_of('x');
 constexpr EventClasses kEvicted = class_of('e');
+constexpr EventClasses kOfModules = class_of('d');
 constexpr EventClasses kNew = class_of('n');
 constexpr EventClasses kByKey = class_of('K');
 constexpr EventClasses kByEvent = class_of('E');
@@ -109,8 +110,9 @@ std::vector<KeyEvent> events_of(const api::Change& change) {
       events.push_back({kExpired, name});
       break;
     case api::ChangeCause::kOperation:
+      // A document is a string here, and the value of a module in Redis.
       if (kLetters.find(change.event.front()) != std::string_view::npos)
-        events.push_back({class_of(change.event.front()), name});
+        events.push_back({class_of(change.event.front()) | (name.starts_with("json.") ? kOfModules : 0), name});
       if (change.kind == api::ChangeKind::kDelete && name != "del" && name != "move_from" &&
           change.event != api::kEvictedEvent)
         events.push_back({kGeneric, "del"});
@@ -172,7 +174,8 @@ void KeyEvents::answer(Waiter& waiter, const Status& status) {
 
 bool KeyEvents::is_wanted(int database) const {
   const EventClasses classes = classes_;
-  if ((classes & (kGeneric | kString | kOfHash | kOfCollections | kExpired | kEvicted | kNew)) == 0) return false;
+  if ((classes & (kGeneric | kString | kOfHash | kOfCollections | kOfModules | kExpired | kEvicted | kNew)) == 0)
+    return false;
   return ((classes & kByKey) != 0 && pubsub_.has_listeners(database, EventChannel::kKeyspace)) ||
          ((classes & kByEvent) != 0 && pubsub_.has_listeners(database, EventChannel::kKeyevent));
 }
