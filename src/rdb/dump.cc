@@ -87,6 +87,12 @@ bool is_large_string(std::string_view body) {
   return compressed_size == in.remaining() && size > api::kWholeStringBytesMax && size <= api::kStringBytesMax;
 }
 
+bool is_unread_document(std::string_view payload) {
+  Input in(payload);
+  const uint64_t id = in.u8() == kModule ? in.length() : 0;
+  return is_document_type(id) && id != kDocumentAsText;
+}
+
 std::optional<DumpedValue> read_dump_body(std::string_view body) {
   std::optional<DumpedValue> value;
   const auto take = [&](const Piece& piece) {

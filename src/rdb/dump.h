@@ -32,6 +32,8 @@ std::optional<std::string_view> body_of_dump(std::string_view payload);
 Family family_of_body(std::string_view body);
 // Whether the body has a compressed string that is larger than a value may be.
 bool is_large_string(std::string_view body);
+// Whether a payload has a JSON document that only JSON.GET at its server can tell.
+bool is_unread_document(std::string_view payload);
 // Returns nothing if the body is malformed, has a part that would be lost, or is larger than a command may be.
 std::optional<DumpedValue> read_dump_body(std::string_view body);
 

@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "api/elements.h"
+#include "rdb/encoding.h"
 #include "types/stream_contents.h"
 
 namespace flux::rdb {
@@ -15,6 +16,7 @@ TEST(DumpFormat, bodies_are_read_only_if_they_are_complete) {
   const std::pair<std::string_view, DumpedValue> cases[] = {
       {"\0\xC1\0\x80"sv, {.contents = "-32768"}},
       {"\0\xC3\5\x15\0a\xE0\x0B\0"sv, {.contents = std::string(21, 'a')}},
+      {"\7\x81\x45\xE2\x52\x38\xDF\x91\x2C\3\5\2{}\0"sv, {.contents = "{}"}},
       {"\4\1\1k\1v"sv, {.type = api::ValueType::kHash, .contents = "\1k\1v"}},
       {"\x10\x0D\x0D\0\0\0\2\0\x81k\2\xDF\xFF\2\xFF"sv, {.type = api::ValueType::kHash, .contents = "\1k\2-1"}},
       {"\1\2\1k\1k"sv, {.type = api::ValueType::kList, .contents = "\1k\1k"}},
@@ -31,6 +33,15 @@ TEST(DumpFormat, bodies_are_read_only_if_they_are_complete) {
   EXPECT_FALSE(read_dump_body("\4\0"sv)) << "a hash without fields";
   EXPECT_FALSE(read_dump_body("\0\xC3\5\x15\0a\xE0\x0B\1"sv)) << "a reference before the first byte";
   EXPECT_FALSE(read_dump_body("\4\x81\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFF"sv));
+}
+
+TEST(DumpFormat, only_the_text_of_a_document_is_read) {
+  EXPECT_EQ(module_type_name(kDocumentAsText), "ReJSON-RL");
+  const std::string_view binary = "\7\x81\x45\xE2\x52\x38\xDF\x91\x2C\4\5\2{}\0"sv;
+  EXPECT_FALSE(read_dump_body(binary));
+  EXPECT_TRUE(is_unread_document(binary));
+  EXPECT_FALSE(is_unread_document("\7\x81\x45\xE2\x52\x38\xDF\x91\x2C\3\5\2{}\0"sv));
+  EXPECT_FALSE(read_dump_body("\7\x81\x45\xE2\x52\x38\xDF\x91\x2C\3\5\2{}\5\1x\0"sv)) << "a second field";
 }
 
 TEST(DumpFormat, forged_collections_are_refused) {

@@ -145,11 +145,11 @@ void Input::skip_string() {
 }
 
 void Input::skip_module_fields() {
-  for (uint64_t kind = length(); kind != 0; kind = length()) {
+  for (uint64_t kind = length(); kind != kEndOfFields; kind = length()) {
     if (kind == 1 || kind == 2) length();
     if (kind == 3 || kind == 4) raw(kind == 3 ? sizeof(float) : sizeof(double));
-    if (kind == 5) skip_string();
-    if (kind > 5) fail();
+    if (kind == kStringField) skip_string();
+    if (kind > kStringField) fail();
   }
 }
 

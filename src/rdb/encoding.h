@@ -44,6 +44,14 @@ class Input : public Decoder {
 // The name in the id of a module's type.
 std::string module_type_name(uint64_t id);
 
+// The id of the type ReJSON-RL in its encoding 3, whose only field is the text of the document.
+inline constexpr uint64_t kDocumentAsText = 0x45E2'5238'DF91'2C03;
+// Whether it is that type in any encoding, which is in the lowest ten bits.
+constexpr bool is_document_type(uint64_t id) { return id >> 10 == kDocumentAsText >> 10; }
+// The kinds of a module's fields that such a document has.
+inline constexpr uint64_t kEndOfFields = 0;
+inline constexpr uint64_t kStringField = 5;
+
 // These functions append the entries to a string list (api/elements.h), with integers in decimal. They return false if
 // the input is malformed.
 bool read_listpack(std::string_view listpack, std::string& strings);

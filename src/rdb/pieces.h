@@ -67,11 +67,16 @@ struct Loss {
   bool is_whole = false;  // false: the pieces have the value without that part
 };
 
+// The loss of a JSON document in another encoding than its text.
+inline constexpr std::string_view kUnreadDocument =
+    "a JSON document that only its module can read (--follow asks a running server for it)";
+
 // A value that is to be written.
 struct Value {
   api::ValueType type = api::ValueType::kString;
   // Passes on all pieces. It is called twice, because RDB has the size of a value before its elements.
   absl::FunctionRef<Status(PieceVisitor)> for_each_piece;
+  bool is_document = false;  // of a string: it is written as a value of the module for JSON
 };
 
 struct Output {

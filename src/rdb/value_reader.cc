@@ -82,7 +82,7 @@ class ValueReader {
         read_pack_with_deadlines();
         break;
       case kModule:
-        return skip_module_value();
+        return read_module_value();
       case kArray:
         return skip_array();
       default:
@@ -178,10 +178,19 @@ class ValueReader {
     }
   }
 
-  Loss skip_module_value() {
-    const std::string name = module_type_name(in_.length());
+  Loss read_module_value() {
+    const uint64_t id = in_.length();
+    if (id == kDocumentAsText) return read_document(), Loss();
     in_.skip_module_fields();
-    return {.what = "a value of the module type " + name, .is_whole = true};
+    if (is_document_type(id)) return {.what = std::string(kUnreadDocument), .is_whole = true};
+    return {.what = "a value of the module type " + module_type_name(id), .is_whole = true};
+  }
+
+  void read_document() {
+    if (in_.length() != kStringField) return in_.fail();
+    const std::string_view text = in_.string(name_);
+    if (in_.length() != kEndOfFields || !in_.ok()) return in_.fail();
+    pieces_.pass_string(text);
   }
 
   Loss skip_array() {
@@ -219,7 +228,8 @@ Loss read_value(Input& in, uint8_t type, Family family, PieceMaker& pieces) {
 
 std::string_view excess_of(size_t key_bytes, uint8_t type, const PieceMaker& pieces) {
   if (key_bytes > api::kKeyBytesMax) return "a key of more than 64 KiB";
-  if (type == kString) return pieces.element_bytes_max() > api::kStringBytesMax ? "a string of more than 512 MiB" : "";
+  if (type == kString || type == kModule)
+    return pieces.element_bytes_max() > api::kStringBytesMax ? "a string of more than 512 MiB" : "";
   if (key_bytes > kCollectionKeyBytesMax) return "a collection whose key has more than 63 KiB";
   if (key_bytes + pieces.name_bytes_max() > api::kKeyBytesMax)
     return "a hash whose key and field name have more than 64 KiB";

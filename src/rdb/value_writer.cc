@@ -77,16 +77,19 @@ Status write_value(const Output& out, std::optional<std::string_view> key, const
   FLUX_RETURN_IF_ERROR(
       for_each_contents(value, [&](std::string_view contents) { return measure(value.type, contents, extent); }));
   FLUX_TRY(const Type type, type_for(value.type, extent, dialect));
-  begin(type);
+  begin(value.is_document ? kModule : type);
+  if (value.is_document) write_length(encoder, kDocumentAsText), write_length(encoder, kStringField);
   if (type == kHashWithDeadlines) encoder.u64(extent.first_deadline);
   write_length(encoder, extent.count);
-  return for_each_contents(value, [&](std::string_view contents) {
+  FLUX_RETURN_IF_ERROR(for_each_contents(value, [&](std::string_view contents) {
     Status written = value.type == api::ValueType::kHash
                          ? write_fields_of(encoder, type, contents, extent.first_deadline)
                          : write_elements(encoder, type, contents);
     out.drain();
     return written;
-  });
+  }));
+  if (value.is_document) write_length(encoder, kEndOfFields);
+  return {};
 }
 
 }  // namespace flux::rdb

@@ -7,6 +7,7 @@
 #include "api/limits.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "rdb/dump.h"
 #include "tool/output.h"
 #include "transfer/digest.h"
 #include "transfer/source.h"
@@ -31,13 +32,16 @@ struct Seen {
   bool operator==(const Seen&) const = default;
 };
 
+// `type`: the place in kLengthCommands.
+uint64_t digest_of_length(size_t type, uint64_t length) { return length * 8 + type; }
+
 Result<Seen> receive_lengths(tool::RespClient& server) {
   Seen seen{.is_foreign = true};
   for (size_t type = 0; type < std::size(kLengthCommands); ++type) {
     FLUX_TRY(const tool::RespReply length, server.receive());
     if (length.type == Type::kError && !length.text.starts_with("WRONGTYPE"))
       return error_of(kLengthCommands[type], length.text);
-    if (length.type == Type::kInteger) seen = {.digest = static_cast<uint64_t>(length.integer) * 8 + type};
+    if (length.type == Type::kInteger) seen = {.digest = digest_of_length(type, static_cast<uint64_t>(length.integer))};
   }
   return seen;
 }
@@ -49,6 +53,25 @@ Result<std::optional<Seen>> receive_dump(tool::RespClient& server, std::string_v
   if (dump.type == Type::kError) return error_of("DUMP", dump.text);
   const std::optional<uint64_t> digest = dump.type == Type::kBulk ? digest_of(key, dump.text) : 0;
   return std::optional(Seen{.is_foreign = !digest, .digest = digest.value_or(0)});
+}
+
+// A JSON document is compared as its text, if it is large or its dump cannot be read.
+Status look_at_documents(tool::RespClient& server, std::span<const std::string> keys, const std::vector<bool>& is_large,
+                         std::span<Seen> all) {
+  std::vector<size_t> asked;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    if (all[i].is_foreign) server.send({"JSON.GET", keys[i]}), asked.push_back(i);
+  }
+  for (const size_t i : asked) {
+    FLUX_TRY(const tool::RespReply text, server.receive());
+    if (text.type != Type::kBulk) continue;
+    FLUX_TRY(const std::string dump, rdb::write_dump(api::ValueType::kString, is_large[i] ? "" : text.text));
+    const std::optional<uint64_t> digest =
+        is_large[i] ? digest_of_length(0, text.text.size()) : digest_of(keys[i], dump);
+    all[i].is_foreign = !digest;
+    all[i].digest = digest.value_or(0);
+  }
+  return {};
 }
 
 // Sets `is_large` for the values that turn out to be so. `expiry`: the command that asks for the deadline.
@@ -74,6 +97,7 @@ Result<std::vector<Seen>> look_at(tool::RespClient& server, std::span<const std:
     all[i].exists = deadline.integer != -2;
     all[i].deadline = deadline.integer;
   }
+  FLUX_RETURN_IF_ERROR(look_at_documents(server, keys, is_large, all));
   return all;
 }
 
@@ -201,8 +225,9 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
                 api::key_text(keys[i].substr(0, 128)));
       continue;
     }
-    follower_.doubt(database, keys[i]);
-    suspects_[database][keys[i]] = {theirs[i].digest, earlier == nullptr || earlier->digest != theirs[i].digest};
+    const bool is_changing = earlier == nullptr || earlier->digest != theirs[i].digest;
+    follower_.doubt(database, keys[i], is_changing);
+    suspects_[database][keys[i]] = {theirs[i].digest, is_changing};
   }
   return {};
 }

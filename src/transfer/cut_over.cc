@@ -17,6 +17,8 @@ constexpr Millis kPauseMax{5'000};
 constexpr size_t kSuspectsInPauseMax = 2'000;
 constexpr int64_t kDumpedInPauseBytesMax = 2_MiB;
 constexpr int kRoundsMax = 10;
+// A key that still differs shows twice that it has stopped changing, is then fetched, and is compared once more.
+constexpr int kRoundsInPause = 3;
 constexpr Millis kCatchUpMax{30'000};
 
 class CutOver {
@@ -143,7 +145,7 @@ class CutOver {
       FLUX_RETURN_IF_ERROR(state.failure);
       if (state.copies != side.copies) return {ErrorCode::kUnavailable, "the copy has begun anew"};
       has_skipped_ = has_skipped_ || state.has_skipped;
-      if (state.applied >= position) return {};
+      if (state.applied >= position && !state.has_doubts) return {};
       if (depth == Follower::Depth::kAll && state.phase == Follower::State::Phase::kLoads) {
         until = connection_.now() + patience_;
       }
@@ -183,7 +185,8 @@ class CutOver {
     }
     FLUX_RETURN_IF_ERROR(catch_up(Follower::Depth::kGroups));
     for (Side& side : sides_) {
-      FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects(kDumpedInPauseBytesMax / std::ssize(sides_)));
+      for (int round = 0; round < kRoundsInPause && side.comparison->suspect_count() > 0; ++round)
+        FLUX_RETURN_IF_ERROR(side.comparison->compare_suspects(kDumpedInPauseBytesMax / std::ssize(sides_)));
       FLUX_RETURN_IF_ERROR(side.comparison->check_equal());
     }
     FLUX_RETURN_IF_ERROR(compare_counts());

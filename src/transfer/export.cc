@@ -11,6 +11,7 @@
 #include "backup/stores/directory_store.h"
 #include "backup/user_keys.h"
 #include "base/entropy.h"
+#include "base/glob.h"
 #include "env/posix/posix_fs.h"
 #include "env/posix/replaced_file.h"
 #include "kv/snapshot_store.h"
@@ -22,6 +23,8 @@
 #include "transfer/libraries.h"
 #include "transfer/mapped_file.h"
 #include "transfer/transfer.h"
+#include "types/byte_string.h"
+#include "types/json.h"
 #include "types/stream_contents.h"
 
 namespace flux::transfer {
@@ -122,9 +125,29 @@ bool ends_with_producer(std::string_view contents) {
 struct Written {
   uint64_t keys = 0;
   uint64_t with_producers = 0;  // streams; the file has no place for their producers
+  uint64_t documents = 0;
+  uint64_t json_as_strings = 0;
+
+  void add(const Written& more) {
+    keys += more.keys;
+    with_producers += more.with_producers;
+    documents += more.documents;
+    json_as_strings += more.json_as_strings;
+  }
 };
 
-Result<Written> write_slice(rdb::FileWriter& writer, const backup::Slice& slice, uint64_t database, WallMillis now) {
+// A counter or a flag is JSON, too, so only objects and arrays count.
+Result<bool> holds_json(const engine::Snapshot& snapshot, std::string_view encoded_key, const kv::Record& record) {
+  if (!record.is_string() || types::size_of_string(record) > api::kValueBytesMax) return false;
+  kv::SnapshotStore store(snapshot);
+  std::string buffer;
+  FLUX_TRY(const std::string_view text, types::whole_string(store, encoded_key, record, buffer));
+  const size_t first = text.find_first_not_of(" \t\r\n");
+  return first != std::string_view::npos && (text[first] == '{' || text[first] == '[') && types::json::check(text).ok();
+}
+
+Result<Written> write_slice(rdb::FileWriter& writer, const backup::Slice& slice, uint64_t database, WallMillis now,
+                            std::span<const std::string> documents) {
   Written written;
   const auto it = slice.snapshot->iterate(engine::Family::kData, slice.range.start, slice.range.end);
   for (; it->valid(); it->next()) {
@@ -140,7 +163,11 @@ Result<Written> write_slice(rdb::FileWriter& writer, const backup::Slice& slice,
           });
     };
     const std::string_view key = api::decoded_key(it->key());
-    const Status added = writer.add_key(database, key, record.deadline, {record.type, for_each_piece});
+    FLUX_TRY(const bool is_json, holds_json(*slice.snapshot, it->key(), record));
+    const bool is_document =
+        is_json && std::ranges::any_of(documents, [key](const std::string& each) { return glob_match(each, key); });
+    if (is_json) ++(is_document ? written.documents : written.json_as_strings);
+    const Status added = writer.add_key(database, key, record.deadline, {record.type, for_each_piece, is_document});
     if (added.code() == ErrorCode::kUnsupported) {
       return invalid_argument(
           fmt::format("fields of the hash {} have deadlines, which Redis and Valkey store differently; "
@@ -181,51 +208,62 @@ class Export {
     FLUX_TRY(chosen_, choose_keyspaces(replay->state(), databases, has_keys));
     FLUX_TRY(const std::vector<std::string> stores, omitted_stores(*replay));
 
-    FLUX_TRY(const uint64_t keys, write(*replay, libraries, *file));
+    FLUX_TRY(const Written all, write(*replay, libraries, *file));
     env::take_over_access(partial, options_.file);
     FLUX_RETURN_IF_ERROR(file->sync());
     FLUX_RETURN_IF_ERROR(fs_.rename(partial, options_.file));
     FLUX_RETURN_IF_ERROR(fs_.sync_dir(std::filesystem::absolute(options_.file).parent_path()));
-    std::string text = fmt::format("Exported {} as of {}: {}, in {}.", tool::counted(keys, "key"),
+    std::string text = fmt::format("Exported {} as of {}: {}, in {}.", tool::counted(all.keys, "key"),
                                    date_time_text(cut.time), human_bytes(static_cast<double>(bytes_)),
                                    human_duration(std::chrono::duration<double>(connection_->now() - began).count()));
     if (database_max_ >= kUsualDatabases)
       text += fmt::format("\nThe server needs the setting 'databases {}'.", database_max_ + 1);
-    if (with_producers_ > 0) {
+    if (all.documents > 0)
+      text +=
+          fmt::format("\nThe server needs its module for JSON, to load {}.", tool::counted(all.documents, "document"));
+    if (all.json_as_strings > 0) {
+      text += fmt::format(
+          "\nThe file has {} with a JSON object or array. JSON commands of the server refuse a string; --json PATTERN "
+          "writes such keys as documents.",
+          tool::counted(all.json_as_strings, "string"));
+    }
+    if (all.with_producers > 0) {
       text += fmt::format("\nThe file lacks the IDMP names and settings of {}: a producer's retry adds a second entry.",
-                          tool::counted(with_producers_, "stream"));
+                          tool::counted(all.with_producers, "stream"));
     }
     for (const std::string& name : stores)
       text += fmt::format(
           "\nThe file lacks the etcd store {}; --store exports that, and 'fluxkv backup create' saves all.", name);
     tell(common_, "exported", text,
-         {{"keys", keys},
+         {{"keys", all.keys},
           {"bytes", bytes_},
           {"as_of_ms", cut.time.value()},
-          {"streams_without_idmp", with_producers_},
+          {"documents", all.documents},
+          {"json_as_strings", all.json_as_strings},
+          {"streams_without_idmp", all.with_producers},
           {"omitted_stores", boost::json::array(stores.begin(), stores.end())}});
     return {};
   }
 
  private:
-  Result<uint64_t> write(const backup::Replay& replay, const Libraries& libraries, env::File& file) {
+  Result<Written> write(const backup::Replay& replay, const Libraries& libraries, env::File& file) {
     backup::Meter meter("writing " + options_.file, 0);
     rdb::FileWriter writer(options_.dialect, [&](std::string_view bytes) {
       meter.add(bytes.size());
       return file.write_at(std::exchange(bytes_, bytes_ + bytes.size()), bytes);
     });
     for (const auto& [name, code] : libraries) writer.add_library(code);
-    uint64_t keys = 0;
+    Written all;
     for (const backup::Slice& slice : replay.slices()) {
       const auto database = chosen_.find(api::keyspace_at(slice.range.start).value_or(api::KeyspaceRef{.id = {}}).id);
       if (database == chosen_.end()) continue;
-      FLUX_TRY(const Written written, write_slice(writer, slice, database->second, replay.cut().time));
-      keys += written.keys;
-      with_producers_ += written.with_producers;
+      FLUX_TRY(const Written written,
+               write_slice(writer, slice, database->second, replay.cut().time, options_.documents));
+      all.add(written);
       if (written.keys > 0) database_max_ = std::max(database_max_, database->second);
     }
     FLUX_RETURN_IF_ERROR(writer.finish());
-    return keys;
+    return all;
   }
 
   const tool::Common& common_;
@@ -234,7 +272,6 @@ class Export {
   env::PosixFs fs_;
   std::map<KeyspaceId, uint64_t> chosen_;
   uint64_t bytes_ = 0;
-  uint64_t with_producers_ = 0;
   uint64_t database_max_ = 0;
 };
 

@@ -17,9 +17,14 @@ constexpr int64_t kFetchedBytesMax = 4_MiB;
 // For a master that does not tell the size of a key.
 constexpr int64_t kGuessedKeyBytes = 64_KiB;
 
+Status refusal_of(std::string_view command, const std::string& error) {
+  return error.starts_with("WRONGTYPE") ? Status(ErrorCode::kUnavailable, "a document has been replaced meanwhile")
+                                        : error_of(command, error);
+}
+
 Result<tool::RespReply> receive_answer_to(tool::RespClient& server, std::string_view command) {
   FLUX_TRY(tool::RespReply answer, server.receive());
-  if (answer.type == tool::RespReply::Type::kError) return error_of(command, answer.text);
+  if (answer.type == tool::RespReply::Type::kError) return refusal_of(command, answer.text);
   return answer;
 }
 
@@ -113,16 +118,39 @@ Status Fetcher::fetch(uint64_t database, Names keys, Place place,
                       absl::FunctionRef<Status(std::span<const Fetched>)> take) {
   if (place == Place::kExact) std::ranges::sort(keys, {}, [this](const auto& key) { return slot_of(key); });
   for (std::span<const std::string> rest = keys; !rest.empty();) {
-    Result<std::vector<Fetched>> values = hang_up_after_error(fetch_first(database, rest, place));
-    if (!values.ok()) return std::move(values).status().with("fetching keys from the source");
+    Result<std::vector<Fetched>> values = hang_up_after_error(fetch_first(database, rest, place, "DUMP"));
+    Status fetched = values.ok() ? fetch_texts(database, *values, place) : values.status();
+    if (!fetched.ok()) return std::move(fetched).with("fetching keys from the source");
     FLUX_RETURN_IF_ERROR(take(*values));
     rest = rest.subspan(values->size());
   }
   return {};
 }
 
+// Replaces the documents that only their module can read by strings.
+Status Fetcher::fetch_texts(uint64_t database, std::span<Fetched> values, Place place) {
+  std::vector<Fetched*> documents;
+  Names keys;
+  for (Fetched& value : values) {
+    if (value.payload && rdb::is_unread_document(*value.payload))
+      documents.push_back(&value), keys.push_back(value.key);
+  }
+  for (size_t done = 0; done < keys.size();) {
+    FLUX_TRY(std::vector<Fetched> texts,
+             hang_up_after_error(fetch_first(database, std::span(keys).subspan(done), place, "JSON.GET")));
+    for (Fetched& text : texts) {
+      if (text.payload) {
+        FLUX_TRY(text.payload, rdb::write_dump(api::ValueType::kString, *text.payload));
+      }
+      *documents[done++] = std::move(text);
+    }
+  }
+  return {};
+}
+
 // A transaction ties the values to an offset. In a cluster it must stay within a slot.
-Result<std::vector<Fetched>> Fetcher::fetch_first(uint64_t database, std::span<const std::string> keys, Place place) {
+Result<std::vector<Fetched>> Fetcher::fetch_first(uint64_t database, std::span<const std::string> keys, Place place,
+                                                  std::string_view command) {
   FLUX_TRY(tool::RespClient* const master, server(database));
   FLUX_TRY(const size_t count, count_fitting(keys.first(std::min(keys.size(), kFetchedKeysMax))));
   std::vector<Fetched> values(count);
@@ -131,13 +159,13 @@ Result<std::vector<Fetched>> Fetcher::fetch_first(uint64_t database, std::span<c
     if (place == Place::kExact) master->send({"MULTI"});
     for (; to < count && slot_of(keys[to]) == slot_of(keys[from]); ++to) {
       values[to].key = keys[to];
-      master->send({"DUMP", keys[to]});
+      master->send({command, keys[to]});
       master->send({has_deadlines_ ? "PEXPIRETIME" : "PTTL", keys[to]});
     }
     if (place == Place::kExact) master->send({"INFO", "replication"}), master->send({"EXEC"});
     groups.push_back(std::span(values).subspan(from, to - from));
   }
-  for (const std::span<Fetched> group : groups) FLUX_RETURN_IF_ERROR(receive_group(group, place));
+  for (const std::span<Fetched> group : groups) FLUX_RETURN_IF_ERROR(receive_group(group, place, command));
   return values;
 }
 
@@ -154,11 +182,11 @@ Result<size_t> Fetcher::count_fitting(std::span<const std::string> keys) {
   return count;
 }
 
-Status Fetcher::receive_group(std::span<Fetched> group, Place place) {
+Status Fetcher::receive_group(std::span<Fetched> group, Place place, std::string_view command) {
   if (place == Place::kExact) FLUX_RETURN_IF_ERROR(receive_answer_to(*server_, "MULTI").status());
   tool::RespReply all;
   for (size_t i = 0; i < 2 * group.size(); ++i) {
-    FLUX_TRY(all.items.emplace_back(), receive_answer_to(*server_, i % 2 == 0 ? "DUMP" : "PEXPIRETIME"));
+    FLUX_TRY(all.items.emplace_back(), receive_answer_to(*server_, i % 2 == 0 ? command : "PEXPIRETIME"));
   }
   StreamPlace at;
   if (place == Place::kExact) {
@@ -173,7 +201,7 @@ Status Fetcher::receive_group(std::span<Fetched> group, Place place) {
   for (size_t i = 0; i < group.size(); ++i) {
     tool::RespReply& dump = all.items[2 * i];
     const tool::RespReply& deadline = all.items[2 * i + 1];
-    if (dump.type == tool::RespReply::Type::kError) return error_of("DUMP", dump.text);
+    if (dump.type == tool::RespReply::Type::kError) return refusal_of(command, dump.text);
     if (deadline.type == tool::RespReply::Type::kError) return error_of("PEXPIRETIME", deadline.text);
     group[i].place = at;
     if (dump.type != tool::RespReply::Type::kBulk || deadline.integer == -2) continue;

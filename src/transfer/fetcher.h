@@ -1,5 +1,5 @@
-// Reads whole keys from a master, with DUMP. It connects when it is first used, and again after an error. Not
-// thread-safe.
+// Reads whole keys from a master, with DUMP, or with JSON.GET where a dump cannot be read. It connects when it is first
+// used, and again after an error. Not thread-safe.
 #pragma once
 
 #include <optional>
@@ -46,9 +46,12 @@ class Fetcher {
 
   Result<Names> ask_for_keys(std::span<const std::string_view> words);
   Result<KeyPositions> positions_of(const std::string& command);
-  Result<std::vector<Fetched>> fetch_first(uint64_t database, std::span<const std::string> keys, Place place);
+  // `command` reads one value.
+  Result<std::vector<Fetched>> fetch_first(uint64_t database, std::span<const std::string> keys, Place place,
+                                           std::string_view command);
+  Status fetch_texts(uint64_t database, std::span<Fetched> values, Place place);
   Result<size_t> count_fitting(std::span<const std::string> keys);
-  Status receive_group(std::span<Fetched> group, Place place);
+  Status receive_group(std::span<Fetched> group, Place place, std::string_view command);
   uint16_t slot_of(const std::string& key) const;
   template <typename T>
   Result<T> hang_up_after_error(Result<T> result);

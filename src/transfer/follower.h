@@ -34,7 +34,8 @@ class Follower {
     uint64_t copies = 0;              // how often this process has begun anew
     uint64_t function_changes = 0;    // likewise, how often libraries may have changed
     bool has_skipped = false;         // something that FluxKV has no place for
-    Status link_refusal;              // of the last try; see ReplicationLink::open()
+    bool has_doubts = false;          // keys of doubt() that it has yet to copy, although `applied` may be past them
+    Status link_refusal;              // of the last try (ReplicationLink::open()), or why a stream is of no use
     Status failure;                   // the follower has ended
   };
 
@@ -50,8 +51,9 @@ class Follower {
   virtual State state() const = 0;
   // Returns a position that State::applied reaches when the copy has all that the master has run so far.
   virtual Result<uint64_t> position(tool::RespClient& master, Depth depth) = 0;
-  // Reports a key whose copy has differed from the source. A follower that can miss changes copies it again.
-  virtual void doubt(uint64_t database, const std::string& key) = 0;
+  // Reports a key whose copy has differed from the source, so that it is copied again. `is_changing`: a write between
+  // the two looks may be the reason.
+  virtual void doubt(uint64_t database, const std::string& key, bool is_changing) = 0;
 };
 
 // Calls `attempt` until it succeeds, or fails with an error that will not pass. kCancelled after a stop.

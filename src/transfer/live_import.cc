@@ -77,7 +77,10 @@ class LiveImport {
         received.ok() ? Snapshot::read(path, databases_, connection_->wall_now()) : received;
     std::remove(path.c_str());
     FLUX_RETURN_IF_ERROR(snapshot.status());
-    return snapshot->survey();
+    const Status readable = snapshot->survey().check_needs_no_scan();
+    if (readable.ok()) return snapshot->survey();
+    tell_of_scan(master, readable);
+    return survey_by_scan(source_, master, databases_);
   }
 
   void tell_of_scan(const Master& master, const Status& why) const {

@@ -59,7 +59,7 @@ Result<uint64_t> ScanFollower::position(tool::RespClient&, Depth depth) {
   return ++orders_.position;
 }
 
-void ScanFollower::doubt(uint64_t database, const std::string& key) {
+void ScanFollower::doubt(uint64_t database, const std::string& key, bool) {
   const std::lock_guard lock(mutex_);
   orders_.doubted[database].insert(key);
 }

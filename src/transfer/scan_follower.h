@@ -23,7 +23,7 @@ class ScanFollower final : public Follower {
   State state() const override;
   // A position counts the calls of this function.
   Result<uint64_t> position(tool::RespClient& master, Depth depth) override;
-  void doubt(uint64_t database, const std::string& key) override;
+  void doubt(uint64_t database, const std::string& key, bool is_changing) override;
 
  private:
   using Clock = std::chrono::steady_clock;

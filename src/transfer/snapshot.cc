@@ -71,6 +71,11 @@ Status Survey::check_whole() const {
           fmt::format("FluxKV has no place for:{}\nAdd --skip-unsupported to import the rest.", losses_text())};
 }
 
+Status Survey::check_needs_no_scan() const {
+  if (!losses.contains(std::string(rdb::kUnreadDocument))) return {};
+  return {ErrorCode::kPermissionDenied, "its snapshot has JSON documents that only their module can read"};
+}
+
 std::string Survey::rest_text() const {
   std::string text;
   if (expired > 0) text += fmt::format("\nLeft out: {} whose time is over.", tool::counted(expired, "key"));

@@ -39,6 +39,8 @@ struct Survey {
   std::string losses_text() const;
   // kUnsupported, with that text, if there are losses.
   Status check_whole() const;
+  // kPermissionDenied, as if the server refused its stream, if only that server can read some documents.
+  Status check_needs_no_scan() const;
   // The keys and parts that do not come. Each line begins with a line end.
   std::string rest_text() const;
   boost::json::object facts(const DatabaseMap& map) const;

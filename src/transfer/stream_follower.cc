@@ -46,10 +46,15 @@ StreamFollower::StreamFollower(FollowerSetting setting, std::string dir)
 Follower::State StreamFollower::state() const {
   const std::lock_guard lock(mutex_);
   State now = state_;
+  now.has_doubts = !doubted_.empty();
   if (spool_ == nullptr) return now;
   now.bytes_behind = std::max(spool_->end(), now.applied) - now.applied;
   now.lag = spool_->age();
   return now;
+}
+
+void StreamFollower::doubt(uint64_t database, const std::string& key, bool is_changing) {
+  if (!is_changing) update([&](State&) { doubted_[database].insert(key); });
 }
 
 void StreamFollower::update(absl::FunctionRef<void(State&)> change) {
@@ -60,6 +65,7 @@ void StreamFollower::update(absl::FunctionRef<void(State&)> change) {
 void StreamFollower::run(const std::stop_token& stop) {
   stop_ = stop;
   Status status = open_journal();
+  if (status.ok()) status = read_doubted_keys();
   while (status.ok()) {
     status = copy();
     update([](State& state) { state.phase = State::Phase::kWaits, ++state.copies; });
@@ -73,7 +79,10 @@ void StreamFollower::run(const std::stop_token& stop) {
     writer_.forget_session();
     if (Status saved = save_journal(); is_forgotten) status = std::move(saved);
   }
-  update([&](State& state) { state.failure = failure_of(setting_.master, std::move(status)); });
+  update([&](State& state) {
+    if (needs_scan_) state.link_refusal = status;
+    state.failure = failure_of(setting_.master, std::move(status));
+  });
 }
 
 Status StreamFollower::copy() {
@@ -158,6 +167,7 @@ Status StreamFollower::load_snapshot() {
   const std::string path = dir_ + "/snapshot.rdb";
   // A key whose deadline has passed comes too, because the stream may renew it.
   FLUX_TRY(const Snapshot snapshot, Snapshot::read(path, setting_.destination.databases(), WallMillis()));
+  if (Status readable = snapshot.survey().check_needs_no_scan(); !readable.ok()) return needs_scan_ = true, readable;
   if (!setting_.skips_unsupported) FLUX_RETURN_IF_ERROR(snapshot.survey().check_whole());
   FLUX_RETURN_IF_ERROR(setting_.destination.open(snapshot.survey().databases()));
   if (journal_.stage == Journal::Stage::kHasSnapshot) {
@@ -197,6 +207,7 @@ Status StreamFollower::apply_stream() {
     FLUX_RETURN_IF_ERROR(refresh_routes());
     // All that has arrived is applied first, because a source that has lost its place may have lost its keys, too.
     const Status link = check_link();
+    if (link.ok() && journal_.step_end <= journal_.applied) FLUX_RETURN_IF_ERROR(fetch_doubted_keys());
     FLUX_TRY(Step step, read_step());
     if (step.end == journal_.applied && seen_ == spool_->end()) FLUX_RETURN_IF_ERROR(link);
     if (step.end > journal_.applied) FLUX_RETURN_IF_ERROR(apply(step));
@@ -415,6 +426,36 @@ Status StreamFollower::fetch_stale_keys(const Step& step) {
     FLUX_RETURN_IF_ERROR(fetcher_.fetch(database, {keys.begin(), keys.end()}, Fetcher::Place::kExact, take));
   }
   return ahead_.add(step.end, std::move(fetched));
+}
+
+Status StreamFollower::read_doubted_keys() {
+  FLUX_TRY(const bool exists, fs_.exists(dir_ + "/doubted"));
+  if (!exists) return {};
+  FLUX_TRY(const std::string bytes, env::read_file(fs_, dir_ + "/doubted", SIZE_MAX));
+  FLUX_TRY(const KeysByDatabase keys, read_fields<KeysByDatabase>(bytes, "the doubted keys"));
+  update([&](State&) { add_keys(doubted_, keys); });
+  return {};
+}
+
+// The file comes first. After a crash, a copy that is ahead without saying so would get its last commands twice.
+Status StreamFollower::fetch_doubted_keys() {
+  Step step{.writes = {}, .stale = {}, .end = journal_.applied};
+  update([&](State&) { step.stale = doubted_; });
+  if (step.stale.empty()) return {};
+  FLUX_RETURN_IF_ERROR(env::write_file_atomically(fs_, dir_, "doubted", write_fields(step.stale)));
+  for (const auto& [database, keys] : step.stale) {
+    log::info("the copy of database {} differs from the source in {}, such as {} -> fetching them again", database,
+              tool::counted(keys.size(), "key"), api::key_text(keys.begin()->substr(0, 128)));
+  }
+  FLUX_RETURN_IF_ERROR(fetch_stale_keys(step));
+  FLUX_RETURN_IF_ERROR(fs_.remove(dir_ + "/doubted"));
+  update([&](State&) {
+    for (const auto& [database, keys] : step.stale) {
+      for (const std::string& key : keys) doubted_[database].erase(key);
+      if (doubted_[database].empty()) doubted_.erase(database);
+    }
+  });
+  return {};
 }
 
 // A value is of use only if this stream leads to it. The server may have restarted empty, or its last writes may be

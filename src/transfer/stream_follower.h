@@ -4,7 +4,8 @@
 // names each request before it is sent. So after a crash the same request is sent with the same sequence number.
 //
 // A command that cannot be repeated makes its keys stale, and so does each later command of the step that names a stale
-// key. They are fetched at the end of the step. Their copies are then ahead of the stream (keys_ahead.h).
+// key. They are fetched at the end of the step. Their copies are then ahead of the stream (keys_ahead.h). Keys
+// that a comparison doubts are fetched between two steps.
 #pragma once
 
 #include <mutex>
@@ -28,7 +29,7 @@ class StreamFollower final : public Follower {
   State state() const override;
   // A position is an offset of the stream, which has every change.
   Result<uint64_t> position(tool::RespClient& master, Depth) override { return read_offset(master); }
-  void doubt(uint64_t, const std::string&) override {}
+  void doubt(uint64_t database, const std::string& key, bool is_changing) override;
 
  private:
   struct Journal {
@@ -82,6 +83,8 @@ class StreamFollower final : public Follower {
   Status apply(Step& step);
   Status send_writes(const Step& step);
   Status fetch_stale_keys(const Step& step);
+  Status read_doubted_keys();
+  Status fetch_doubted_keys();
   Status await_in_spool(const StreamPlace& place);
 
   Status open_journal();
@@ -105,10 +108,12 @@ class StreamFollower final : public Follower {
   ctrl::Config routes_;  // a file has them too, so that a step is sorted alike after a crash
   MonoTime routes_due_;
   std::set<std::string> told_;  // the kinds of commands that the log has named
+  bool needs_scan_ = false;
 
   mutable std::mutex mutex_;
   State state_;                   // guarded by mutex_
   Status link_failure_;           // likewise
+  KeysByDatabase doubted_;        // likewise
   std::string history_;           // likewise; the id of the stream in the spool
   std::unique_ptr<Spool> spool_;  // is replaced under mutex_
   std::jthread thread_;

@@ -37,7 +37,8 @@ struct ExportOptions {
   std::string scratch;  // empty: the directory of the file
   // Is called with the new directory that holds a copy of the data until the export ends.
   std::function<void(const std::string&)> on_directory;
-  std::string store = {};  // the keyspace of an etcd store, which is written instead of the databases
+  std::string store = {};                   // the keyspace of an etcd store, which is written instead of the databases
+  std::vector<std::string> documents = {};  // patterns of the keys whose JSON objects and arrays become documents
 };
 
 Status export_file(const tool::Common& common, const ExportOptions& options);

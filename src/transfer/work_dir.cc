@@ -112,7 +112,7 @@ Result<std::string> WorkDir::of_master(size_t number) {
 Status WorkDir::forget_stream(size_t number) {
   FLUX_TRY(const std::string path, of_master(number));
   // The journal goes first, because it names the others.
-  for (const char* const name : {"journal", "snapshot.rdb", "stream", "ahead"}) {
+  for (const char* const name : {"journal", "snapshot.rdb", "stream", "ahead", "doubted"}) {
     const Status removed = fs_.remove(fmt::format("{}/{}", path, name));
     if (removed.code() != ErrorCode::kNotFound) FLUX_RETURN_IF_ERROR(removed);
   }

@@ -9,6 +9,7 @@
 //     routes           the shards of the cluster
 //     journal          how far it is applied (stream_follower.h)
 //     ahead            the keys that were fetched, and are newer than that (keys_ahead.h)
+//     doubted          the keys that are being fetched because their copies differ
 //   cut-over, outcome  a request of another process, and the answer
 //
 // Nothing is synced. The files survive the end of the process, and are not trusted after a restart of the machine.

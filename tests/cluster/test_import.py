@@ -39,9 +39,9 @@ def test_bad_files_and_a_target_with_keys_are_named_before_anything_is_written()
         fill(source.port)
         source.save()
         good = source.file.read_bytes()
-        module = b"REDIS0009\0\1k\1v\7\4json\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\5\2{}\0\xff" + bytes(8)
+        module = b"REDIS0009\0\1k\1v\7\4bits\x81\x30\x16\xe5\xa2\x89\xbe\xf8\x04\5\2{}\0\xff" + bytes(8)
         files = {"truncated": good[:len(good) // 2], "checksum is wrong": good[:-1] + bytes([good[-1] ^ 1]),
-                 "gzip": gzip.compress(good), "empty": b"", "ReJSON-RL: 1 key (json)": module,
+                 "gzip": gzip.compress(good), "empty": b"", "MBbloom--: 1 key (bits)": module,
                  "append-only file": next(source.dir.glob("appendonlydir/*.incr.aof")).read_bytes()}
         file, ours = cluster.dir / "bad.rdb", raw_client(cluster.nodes[0].resp)
         for words, bad in files.items():
@@ -51,7 +51,7 @@ def test_bad_files_and_a_target_with_keys_are_named_before_anything_is_written()
         assert "--db takes" in cluster.ctl("import", str(source.file), "--db", "x", ok=False)
 
         file.write_bytes(module)
-        assert "ReJSON-RL" in cluster.ctl("import", "--dry-run", str(file))
+        assert "MBbloom--" in cluster.ctl("import", "--dry-run", str(file))
         raw_client(cluster.nodes[0].resp, db=5).set("mine", 1)
         assert "keyspace 5 has 1 key" in cluster.ctl("import", str(source.file), ok=False)
         assert ours.execute_command("FUNCTION", "LIST") == []

@@ -77,6 +77,33 @@ def test_large_values_and_keys_of_databases_that_are_left_out_are_fetched():
         assert_same(contents(source.port), contents(cluster.nodes[0].resp))
 
 
+def test_the_cut_over_fetches_the_keys_whose_commands_have_other_results_here():
+    with Source() as source, Cluster(1) as cluster, Follow(cluster, source.address) as follow:
+        follow.wait_caught_up()
+        source.client.geoadd("places", [value for n in range(200) for value in (13 + n / 300, 52 + n / 700, n)])
+        source.client.sadd("names", *(f"name{number}" for number in range(200)))
+        source.run("GEOSEARCHSTORE near places FROMLONLAT 13.1 52.1 BYRADIUS 900 km STOREDIST",
+                   "SORT names BY none:* ALPHA STORE sorted", "SET n 1")
+        source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('INCR', 'n')", 0)
+        follow.cut_over()
+        assert source.count("sync_full") == 1
+        assert_same(contents(source.port), contents(cluster.nodes[0].resp))
+
+
+def test_a_key_that_the_cut_over_fetches_gets_no_write_twice_after_a_crash():
+    with Source("--repl-backlog-size", "64mb") as source, Cluster(1) as cluster:
+        with Relay(cluster.nodes[0]) as relay, Follow(cluster, source.address, port=relay.server_port) as follow:
+            follow.wait_caught_up()
+            source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('SET', 'text', 'unseen')", 0)
+            relay.on_request = lambda body: b"unseen" in body and follow.process.send_signal(signal.SIGKILL)
+            cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            relay.on_request = len
+            source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('APPEND', 'text', '+')", 0)
+            source.run("APPEND text !")
+            follow.start().wait_applied(source)
+        assert raw_client(cluster.nodes[0].resp).get("text") == b"unseen+!"
+
+
 def test_an_import_that_may_not_fetch_goes_on_once_it_may():
     with Source(*FOREIGN) as source, Cluster(1) as cluster:
         source.run("ACL SETUSER mover on >secret +psync +replconf +info +function|list", "SET n 1")
@@ -144,12 +171,18 @@ def test_keys_are_fetched_from_a_cluster_and_a_cluster_is_scanned():
         high.run("CLUSTER ADDSLOTSRANGE 8001 16383", f"CLUSTER MEET 127.0.0.1 {low.port} {low.bus}")
         wait_for("the cluster", lambda: all(b"state:ok" in each.run("CLUSTER INFO") for each in (low, high)))
         for mode in ([], ["--scan"]):
-            with Cluster(1) as cluster, Follow(cluster, low.address, *mode) as follow:
+            with Cluster(1, flags=["--resp-cluster", "never"]) as cluster, \
+                    Follow(cluster, low.address, *mode) as follow:
                 follow.wait_caught_up()
                 for master in (low, high):
                     pipe = master.client.pipeline(transaction=False)
                     for number in range(200):
                         pipe.execute_command("NEWINCR", number % 50, 3).execute_command("INCR", number % 50)
                     pipe.execute(raise_on_error=False)  # MOVED
+                # A scan that begins again counts the copy of each master, because that of all is over twice as large.
+                high.client.mset({f"{{a}}{number}": 1 for number in range(100)})
+                follow.wait_for("the keys", lambda: raw_client(cluster.nodes[0].resp).dbsize() == 150)
+                follow.kill()
+                follow.start().wait_caught_up()
                 follow.cut_over("--leave-source")
                 assert_same(contents(low.port) | contents(high.port), contents(cluster.nodes[0].resp))

@@ -127,18 +127,15 @@ def test_the_copy_begins_anew_when_the_source_has_forgotten_its_place():
         assert_same(contents(source.port), contents(cluster.nodes[0].resp))
 
 
-def test_a_copy_that_differs_is_not_cut_over_and_an_unknown_command_stops_it():
+def test_a_copy_with_another_key_is_not_cut_over_and_an_unknown_command_stops_it():
     with Source("--enable-debug-command", "yes") as source, Cluster(1) as cluster:
         source.run("SET key:1 v")
         with Follow(cluster, source.address) as follow:
             follow.wait_caught_up()
             source.run("DEBUG POPULATE 2")  # replicas do not get these keys
-            assert "differs from the source in 1 key, such as key:0" in cluster.ctl(
-                "import", "--cut-over", *follow.dir, ok=False)
-            source.run("SET key:0 v")
-            for hidden, words in (("'APPEND', 'key:1', 'x'", "such as key:1"), ("'DEL', 'key:1'", "its copy has 2")):
-                source.client.eval(f"redis.set_repl(redis.REPL_NONE) redis.call({hidden})", 0)
-                assert words in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'key:1')", 0)
+            assert "its copy has 2" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+            assert "differs from the source in 1 key, such as key:0" in follow.output()
             source.run("SET key:1 v")
             follow.wait_applied(source)
             source.run("SWAPDB 0 1")

@@ -211,9 +211,14 @@ void add_export_command(CLI::App& app, const Common& common, Run& run) {
                                         "For deadlines of fields: the file is for Redis 7.4, or for Valkey 9")
       ->transform(CLI::IsMember({"redis", "valkey"}, CLI::ignore_case));
   command
+      .add_option("--json", options->documents,
+                  "Write the JSON objects and arrays of these keys as documents, for a server with the module for JSON")
+      ->type_name("PATTERN")
+      ->allow_extra_args(false);
+  command
       .add_option("--store", options->store, "Write this etcd store, as a file that 'etcdutl snapshot restore' takes")
       ->type_name("NAME")
-      ->excludes("--db", "--for");
+      ->excludes("--db", "--for", "--json");
   command.add_flag("--replace", options->replaces, "Replace the file if it exists");
   command
       .add_option("--scratch", options->scratch,

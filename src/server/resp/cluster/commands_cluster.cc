@@ -273,8 +273,9 @@ void add_cluster_commands(Rows& rows) {
   add_command<cmd_asking>(rows, "asking", "", 1, kNoKeys, kOfConnection,
                           "Does nothing: every node serves every command.");
   rows.add_container("cluster", kNoKeys, kRules, "Describes the cluster as Redis Cluster would.");
-  add_subcommand<unless_hidden<count_keys_in_slot>>(rows, "cluster|countkeysinslot", "slot", 1, 1, kRules,
-                                                    "Counts the keys of a slot.");
+  // No client probes with it, and the import of a cluster needs it.
+  add_subcommand<count_keys_in_slot>(rows, "cluster|countkeysinslot", "slot", 1, 1, kRules,
+                                     "Counts the keys of a slot.");
   add_subcommand<unless_hidden<get_keys_in_slot>>(rows, "cluster|getkeysinslot", "slot count", 2, 2, kRules,
                                                   "Returns keys of a slot, at any node.");
   add_subcommand<unless_hidden<info>>(rows, "cluster|info", "", 0, 0, kRules, "Summarizes the state of the cluster.");

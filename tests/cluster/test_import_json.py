@@ -1,0 +1,71 @@
+"""Goal: JSON documents come from a server with a module for them, by a file, by RESTORE and live, and go back."""
+import json
+import subprocess
+
+from cluster import ROOT, Cluster
+from transfers import LATER, Follow, Source, raw_client
+
+DOCUMENTS = {b"doc:1": b'{"name":"Ada","tags":[1,2]}', b"doc:empty": b"[]",
+             b"doc:large": json.dumps(list(range(800_000)), separators=(",", ":")).encode()}
+
+
+def source_with_module(cluster, encoding, **options):
+    module = cluster.dir / "json_module.so"
+    if not module.exists():
+        subprocess.run(["c++", "-std=c++23", "-shared", "-fPIC", "-static-libstdc++", "-o", module,
+                        ROOT / "tests/cluster/json_module.cc"], check=True, timeout=120)
+    return Source("--loadmodule", str(module), str(encoding), **options)
+
+
+def put_documents(source):
+    for key, text in DOCUMENTS.items():
+        source.client.execute_command("JSON.SET", key, "$", text)
+    source.run(f"PEXPIREAT doc:1 {LATER}")
+
+
+def assert_has_documents(client):
+    assert {key: client.execute_command("JSON.GET", key) for key in DOCUMENTS} == DOCUMENTS
+    assert client.execute_command("PEXPIRETIME", "doc:1") == LATER
+
+
+def test_documents_come_by_a_file_and_go_back_when_the_export_is_told():
+    with Cluster(1, flags=["--groups", "3"]) as cluster:
+        ours, file = raw_client(cluster.nodes[0].resp), str(cluster.dir / "out.rdb")
+        with source_with_module(cluster, 3) as source:
+            put_documents(source)
+            source.run("MSET cached {} doc:count 7 doc:odd {no")
+            assert "Imported 6 keys" in cluster.ctl("import", source.save())
+            ours.restore("restored", 0, source.client.dump("doc:1"))
+        assert_has_documents(ours)
+        assert ours.getdel("restored") == DOCUMENTS[b"doc:1"]
+        told = cluster.ctl("export", file)
+        assert "4 strings with a JSON object" in told and "--json PATTERN" in told
+        told = cluster.ctl("export", "--json", "doc:*", "--json", "none", file, "--replace")
+        assert "3 documents" in told and "1 string with a JSON object" in told
+        with source_with_module(cluster, 3, file=file) as back:
+            assert_has_documents(back.client)
+            assert back.run("MGET cached doc:count doc:odd") == [b"{}", b"7", b"{no"]
+
+
+def test_a_file_with_documents_in_another_encoding_names_the_way():
+    with Cluster(1) as cluster, source_with_module(cluster, 4) as source:
+        put_documents(source)
+        assert "--follow asks a running server" in cluster.ctl("import", source.save(), ok=False)
+        told = cluster.ctl("import", "--follow", source.address, "--dry-run", "--work-dir", str(cluster.dir / "work"))
+        assert "no place" not in told and raw_client(cluster.nodes[0].resp).dbsize() == 0
+
+
+def test_documents_of_any_encoding_are_followed_and_cut_over():
+    for encoding, is_filled in ((3, True), (4, True), (4, False)):
+        with Cluster(1) as cluster, source_with_module(cluster, encoding) as source:
+            if is_filled:
+                put_documents(source)
+            with Follow(cluster, source.address) as follow:
+                follow.wait_caught_up()
+                put_documents(source)
+                # The copy of the command has no spaces, so it differs from the document until that is fetched.
+                source.client.execute_command("JSON.SET", "spaced", "$", '{"a": 1}')
+                assert "Compared 4 keys" in follow.cut_over()
+                assert ("SCAN" in follow.output()) == (encoding == 4 and is_filled)
+            assert_has_documents(raw_client(cluster.nodes[0].resp))
+            assert raw_client(cluster.nodes[0].resp).get("spaced") == b'{"a": 1}'
