@@ -16,6 +16,7 @@ OWN = [
     ("delex", ["write", "string", "fast"], 3),
     ("delifeq", ["write", "string", "fast"], 3),
     ("digest", ["read", "string", "fast"], 1),
+    ("increx", ["write", "string", "fast"], 3),
     ("flux.backup", ["admin", "slow", "dangerous"], 0),
     ("flux.cluster", ["admin", "slow", "dangerous"], 0),
     ("flux.forward", ["fast", "connection"], 0),
@@ -45,6 +46,7 @@ OWN = [
     ("waitaof", ["slow", "connection"], 0),
     ("xackdel", ["write", "stream", "fast"], 2),
     ("xcfgset", ["write", "stream", "fast"], 2),
+    ("xnack", ["write", "stream", "fast"], 2),
     ("xdelex", ["write", "stream", "fast"], 2),
 ]
 # As acl::kKeyFlags.

@@ -14,9 +14,9 @@
 #include "base/text.h"
 #include "kv/collection_format.h"
 #include "kv/executor.h"
-#include "kv/numbers.h"
 #include "kv/queries.h"
 #include "types/byte_string.h"
+#include "types/numbers.h"
 
 namespace flux::kv {
 namespace {
@@ -269,22 +269,22 @@ Status Executor::apply_increment_float(const api::IncrementFloat& command, Versi
   encode_key(command.key);
   FLUX_TRY(const Current now, current(key_));
   FLUX_RETURN_IF_ERROR(now.check_string());
-  const FloatBits bits = float_bits_of(state_.rules());
-  const std::optional<long double> delta = parse_float(command.delta, bits);
-  const std::optional<long double> stored = now.live ? parse_float(now.stored->packed_string(), bits) : 0.0L;
+  const types::FloatBits bits = types::float_bits_of(state_.rules());
+  const std::optional<long double> delta = types::parse_float(command.delta, bits);
+  const std::optional<long double> stored = now.live ? types::parse_float(now.stored->packed_string(), bits) : 0.0L;
   if (!delta || !stored) {
     result.code = ErrorCode::kNotFloat;
     result.value = "value is not a valid float";
     return {};
   }
-  const long double sum = add_rounded(*stored, *delta, bits);
+  const long double sum = types::add_rounded(*stored, *delta, bits);
   if (!std::isfinite(sum)) {
     result.code = ErrorCode::kNotFloat;
     result.value = "increment would produce NaN or Infinity";
     return {};
   }
   const auto deadline = now.deadline();
-  const std::string text = format_float(sum);
+  const std::string text = types::format_float(sum);
   store(key_, version, deadline, text, now.stored);
   result.value = text;
   result.had_value = true;

@@ -3,8 +3,8 @@
 
 #include "base/text.h"
 #include "kv/executor.h"
-#include "kv/numbers.h"
 #include "types/hash.h"
+#include "types/numbers.h"
 
 namespace flux::kv {
 namespace {
@@ -24,12 +24,13 @@ Result<std::string> add_integers(std::string_view stored, std::string_view added
   return Status(ErrorCode::kNotInteger, "increment or decrement would overflow");
 }
 
-Result<std::string> add_floats(std::string_view stored, std::string_view added, FloatBits bits) {
-  const std::optional<long double> value = parse_float(stored, bits), delta = parse_float(added, bits);
+Result<std::string> add_floats(std::string_view stored, std::string_view added, types::FloatBits bits) {
+  const std::optional<long double> value = types::parse_float(stored, bits), delta = types::parse_float(added, bits);
   if (!delta) return Status(ErrorCode::kNotFloat, "value is not a valid float");
   if (!std::isfinite(*delta)) return Status(ErrorCode::kNotFloat, "value is NaN or Infinity");
   if (!value) return Status(ErrorCode::kNotFloat, "hash value is not a float");
-  if (const long double sum = add_rounded(*value, *delta, bits); std::isfinite(sum)) return format_float(sum);
+  if (const long double sum = types::add_rounded(*value, *delta, bits); std::isfinite(sum))
+    return types::format_float(sum);
   return Status(ErrorCode::kNotFloat, "increment would produce NaN or Infinity");
 }
 
@@ -107,7 +108,8 @@ Status Executor::apply_hash_delete(const api::HashDelete& command, Version versi
 
 Status Executor::apply_hash_increment(const api::HashIncrement& command, Version version, api::CommandResult& result) {
   const auto add = [&](std::string_view stored, std::string_view added) {
-    return command.is_float ? add_floats(stored, added, float_bits_of(state_.rules())) : add_integers(stored, added);
+    return command.is_float ? add_floats(stored, added, types::float_bits_of(state_.rules()))
+                            : add_integers(stored, added);
   };
   FLUX_RETURN_IF_ERROR(add("0", command.delta).status());  // as in Redis, a bad delta comes before a wrong type
   encode_key(command.key);

@@ -13,7 +13,7 @@
 #include "base/text.h"
 #include "engine/memory/memory_engine.h"
 #include "kv/entry_codec.h"
-#include "kv/numbers.h"
+#include "types/numbers.h"
 
 namespace flux::kv {
 namespace {
@@ -621,15 +621,15 @@ TEST_F(StateMachineTest, S08_replay_idempotent) {
 TEST(Numbers, as_redis_reads_and_writes_them) {
   EXPECT_EQ(parse_integer("-9223372036854775808"), INT64_MIN);
   EXPECT_EQ(parse_integer("1e3"), std::nullopt);
-  EXPECT_EQ(format_float(3.0L), "3");
-  EXPECT_EQ(format_float(-0.0L), "0");
-  EXPECT_EQ(parse_float("inf"), HUGE_VALL);
-  EXPECT_EQ(parse_float("1e9999"), std::nullopt);
-  EXPECT_EQ(parse_float("1e-9999"), std::nullopt);
-  EXPECT_EQ(parse_float("nan"), std::nullopt);
-  EXPECT_EQ(parse_float(format_float(-LDBL_MAX)), -LDBL_MAX) << "what was written cannot be added to";
-  EXPECT_EQ(parse_float(std::string(6000, '1')), std::nullopt);
-  EXPECT_EQ(parse_float(" 1"), std::nullopt);
+  EXPECT_EQ(types::format_float(3.0L), "3");
+  EXPECT_EQ(types::format_float(-0.0L), "0");
+  EXPECT_EQ(types::parse_float("inf"), HUGE_VALL);
+  EXPECT_EQ(types::parse_float("1e9999"), std::nullopt);
+  EXPECT_EQ(types::parse_float("1e-9999"), std::nullopt);
+  EXPECT_EQ(types::parse_float("nan"), std::nullopt);
+  EXPECT_EQ(types::parse_float(types::format_float(-LDBL_MAX)), -LDBL_MAX) << "what was written cannot be added to";
+  EXPECT_EQ(types::parse_float(std::string(6000, '1')), std::nullopt);
+  EXPECT_EQ(types::parse_float(" 1"), std::nullopt);
 }
 
 TEST(CommandCodec, every_truncation_of_a_request_is_refused) {

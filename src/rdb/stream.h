@@ -11,8 +11,9 @@
 //
 // * since Redis 7.0; ** since Redis 7.2
 //
-// Redis 8.8 ends a group with the raw ids that XNACK has released. Since Redis 8.6 a stream ends with two settings, the
-// producers of IDMP, and two counters. The reader skips these, and the time when a consumer was active.
+// Redis 8.8 ends a group with the raw ids that XNACK has released; the writer gives those to a consumer without a name.
+// Since Redis 8.6 a stream ends with two settings, the producers of IDMP, and two counters. The reader skips these, and
+// the time when a consumer was active.
 #pragma once
 
 #include "rdb/encoding.h"

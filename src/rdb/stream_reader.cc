@@ -33,10 +33,7 @@ class StreamReader {
     return add_groups();
   }
 
-  Loss loss() const {
-    if (has_released_) return {.what = "a stream with entries that XNACK has released"};
-    return {.what = has_producers_ ? "a stream with the producers of IDMP" : ""};
-  }
+  Loss loss() const { return {.what = has_producers_ ? "a stream with the producers of IDMP" : ""}; }
 
  private:
   struct Delivery {
@@ -147,25 +144,30 @@ class StreamReader {
     const auto [place, is_new] = group.consumers.try_emplace(std::string(in_.string(buffer_)));
     place->second = WallMillis(in_.u64());
     if (type_ >= kStream3) in_.u64();
-    return is_new && read_ids_of(place->first, in_.length(), group);
+    for (uint64_t left = in_.length(); left > 0; --left) {
+      if (read_id_of(place->first, group) == nullptr) return false;
+    }
+    return is_new && in_.ok();
   }
 
-  bool read_ids_of(const std::string& consumer, uint64_t count, Group& group) {
-    for (; count > 0; --count) {
-      const types::StreamId id = read_raw_id(in_);
-      const auto found = std::ranges::lower_bound(group.deliveries, id, {}, &Delivery::id);
-      if (found == group.deliveries.end() || found->id != id || found->consumer != nullptr) return false;
-      found->consumer = &consumer;
+  // Null unless the entry is pending, and had no consumer.
+  Delivery* read_id_of(const std::string& consumer, Group& group) {
+    const types::StreamId id = read_raw_id(in_);
+    const auto found = std::ranges::lower_bound(group.deliveries, id, {}, &Delivery::id);
+    if (found == group.deliveries.end() || found->id != id || found->consumer != nullptr) return nullptr;
+    found->consumer = &consumer;
+    return &*found;
+  }
+
+  // See StreamConsumer::is_nobody(). A cluster below version 4 keeps that consumer, so its entries can still be
+  // claimed.
+  bool read_released(Group& group) {
+    for (uint64_t turn = 0, count = in_.length(); turn < count; ++turn) {
+      Delivery* const delivery = read_id_of(group.consumers.try_emplace("").first->first, group);
+      if (delivery == nullptr) return false;
+      delivery->time = WallMillis(turn);
     }
     return in_.ok();
-  }
-
-  // Released entries stay pending, with a consumer without a name. So they can be claimed.
-  bool read_released(Group& group) {
-    const uint64_t count = in_.length();
-    if (count == 0) return in_.ok();
-    has_released_ = true;
-    return read_ids_of(group.consumers.try_emplace("").first->first, count, group);
   }
 
   void skip_producers() {
@@ -209,7 +211,6 @@ class StreamReader {
   types::StreamId last_entry_;
   types::StreamId last_id_;
   uint64_t entries_ = 0;
-  bool has_released_ = false;
   bool has_producers_ = false;
 };
 

@@ -182,5 +182,6 @@ Rows stream_rows();
 Rows stream_group_rows();
 Rows stream_info_rows();
 Rows string_rows();
+Rows counter_rows();
 
 }  // namespace flux::types

@@ -230,9 +230,17 @@ bool Stream::import(const StreamCounters& given) {
 
 bool Stream::import(const StreamGroup& group) { return !groups_.find(group.name) && (groups_.put(group), true); }
 
-bool Stream::import(const StreamConsumer& consumer) { return groups_.find(consumer.group) && groups_.put(consumer); }
+bool Stream::import(const StreamConsumer& consumer) {
+  const bool is_left_out = consumer.is_nobody() && context().store.cluster_version() >= kVersion4;
+  return groups_.find(consumer.group) && (is_left_out || groups_.put(consumer));
+}
 
 bool Stream::import(const StreamPending& pending) {
+  if (pending.is_released() && context().store.cluster_version() >= kVersion4) {
+    if (!groups_.find(pending.group) || groups_.find_pending(pending.group, pending.id)) return false;
+    groups_.release(pending.group, pending.id, pending.deliveries, pending.delivered.value());
+    return true;
+  }
   const bool is_valid =
       groups_.has_consumer(pending.group, pending.consumer) && !groups_.find_pending(pending.group, pending.id);
   return is_valid && (groups_.put(pending), true);

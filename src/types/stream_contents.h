@@ -38,6 +38,9 @@ struct StreamConsumer {
   std::string_view name;
   WallMillis seen;
   static void fields(auto& self, auto& io) { io(self.group, self.name, self.seen); }
+
+  // Whether it only stands for the owner of released entries, in a layout that gives each pending entry one.
+  bool is_nobody() const { return name.empty() && seen == WallMillis(); }
 };
 
 // An entry that was delivered and not acknowledged. The entry itself may be gone.
@@ -48,6 +51,11 @@ struct StreamPending {
   WallMillis delivered;
   uint64_t deliveries = 1;
   static void fields(auto& self, auto& io) { io(self.group, self.id, self.consumer, self.delivered, self.deliveries); }
+
+  // An entry that XNACK has given back has no consumer. Its time is its turn among such entries, so it is the most idle
+  // in that order, also in a format that knows nothing of XNACK. REQUIRES: cluster version 4.
+  static constexpr uint64_t kTurnMax = uint64_t{1} << 36;
+  bool is_released() const { return consumer.empty() && delivered.value() <= kTurnMax; }
 };
 
 // The time when a consumer has last got a pending entry. A consumer without this record has got one when it was seen.

@@ -105,6 +105,67 @@ struct Acknowledge {
   }
 };
 
+// XNACK.
+struct ReleaseEntries {
+  // SILENT, FAIL and FATAL.
+  enum class Blame : uint8_t { kNone = 1, kConsumer = 2, kEntry = 3 };
+  friend constexpr Blame last_of(Blame) { return Blame::kEntry; }
+
+  std::string_view group;
+  Blame blame = Blame::kConsumer;
+  Several<StreamId> ids;
+  std::optional<uint64_t> deliveries;
+  bool forces = false;
+  static void fields(auto& self, auto& io) { io(self.group, self.blame, self.ids, self.deliveries, self.forces); }
+  static ReleaseEntries parse(Args& args) {
+    args.key();
+    ReleaseEntries command{.group = args.word(), .blame = parse_blame(args)};
+    while (!args.done()) {
+      if (args.option("ids", 1)) {
+        const uint64_t count = args.at_least(1, "numids must be a positive integer");
+        if (count > args.left()) args.fail("number of IDs doesn't match numids");
+        command.ids.clear();
+        for (const std::string_view word : args.words(count)) command.ids.push_back(parse_id(args, word));
+      } else if (args.option("retrycount", 1)) {
+        const int64_t count = args.integer();
+        if (count < 0) args.fail("Invalid RETRYCOUNT value, must be >= 0");
+        command.deliveries = static_cast<uint64_t>(count);
+      } else if (args.option("force")) {
+        command.forces = true;
+      } else {
+        args.fail(fmt::format("Unrecognized XNACK option '{}'", quoted(args.peek())));
+      }
+    }
+    if (command.ids.empty()) args.fail("syntax error, expected IDS keyword");
+    return command;
+  }
+  static Blame parse_blame(Args& args) {
+    if (args.option("silent")) return Blame::kNone;
+    if (args.option("fatal")) return Blame::kEntry;
+    if (!args.option("fail")) args.fail("mode must be SILENT, FAIL, or FATAL");
+    return Blame::kConsumer;
+  }
+  uint64_t deliveries_after(uint64_t before) const {
+    if (deliveries) return *deliveries;
+    if (blame == Blame::kEntry) return kDeliveriesMax;
+    return blame == Blame::kNone && before > 0 ? before - 1 : before;
+  }
+  auto& named() { return ids; }
+  void run(Keys& keys, Answer& answer) const {
+    if (!need_group(keys, 0, group)) return;
+    Stream& stream = keys.open<Stream>(0);
+    uint64_t released = 0;
+    for (const StreamId id : ids) {
+      const std::optional<StreamPending> old = stream.groups().find_pending(group, id);
+      if (!old && (!forces || stream.span_of(id, id).count == 0)) continue;
+      stream.groups().release(group, id, deliveries_after(old ? old->deliveries : 0));
+      ++released;
+    }
+    if (released > 0) keys.save(stream, "xnack", api::kSilentEvent);
+    answer.integer(released);
+  }
+};
+
 // XDELEX, and with a group XACKDEL.
 template <bool acknowledges>
 struct DeleteEntries {
@@ -167,6 +228,9 @@ struct Claimant {
     return {
         args.word(), args.word(),
         parse_amount(args, "Invalid min-idle-time argument for " + absl::AsciiStrToUpper(std::string(args.name())))};
+  }
+  uint64_t deliveries_after(const Keys& keys, uint64_t before) const {
+    return just_ids ? before : one_more_delivery(keys, before);
   }
   // For a call that has claimed nothing.
   void note_failure(Keys& keys, Stream& stream) const {
@@ -233,9 +297,9 @@ struct Claim {
         continue;
       }
       const std::optional<StreamPending> old = stream.groups().find_pending(by.group, id);
-      if (old ? idle_time(old->delivered, keys.time_of_day()) < by.idle_min : !forces) continue;
+      if (old ? !is_idle(keys, *old, keys.time_of_day(), by.idle_min) : !forces) continue;
       const uint64_t count =
-          deliveries >= 0 ? static_cast<uint64_t>(*deliveries) : (old ? old->deliveries : 1) + (by.just_ids ? 0 : 1);
+          deliveries >= 0 ? static_cast<uint64_t>(*deliveries) : by.deliveries_after(keys, old ? old->deliveries : 1);
       if (claimed++ == 0) see_consumer(keys, stream, by.group, by.consumer);
       by.take(stream, {by.group, id, {}, delivery_time(keys.time_of_day()), count}, entry, answer);
     }
@@ -277,9 +341,9 @@ struct AutoClaim {
         return next = each.id, false;
       const Span entry = stream.span_of(each.id, each.id);
       if (entry.count == 0) return deleted.push_back(each.id), true;
-      if (idle_time(each.delivered, keys.time_of_day()) < by.idle_min) return true;
+      if (!is_idle(keys, each, keys.time_of_day(), by.idle_min)) return true;
       claimed.emplace_back(
-          StreamPending{by.group, each.id, {}, keys.time_of_day(), each.deliveries + (by.just_ids ? 0 : 1)}, entry);
+          StreamPending{by.group, each.id, {}, keys.time_of_day(), by.deliveries_after(keys, each.deliveries)}, entry);
       return true;
     });
     claimed.empty() ? by.note_failure(keys, stream) : see_consumer(keys, stream, by.group, by.consumer);
@@ -310,6 +374,9 @@ Rows stream_group_rows() {
                                  "Deletes a consumer, and forgets its pending entries.", "key group consumer"),
       row<Acknowledge>(v2, 125, "xack", -4, kOneKey, kFrees, kSmall, "Acknowledges pending entries.",
                        "key group id ..."),
+      row<ReleaseEntries>(kVersion4, 244, "xnack", -7, kOneKey, kFrees, kSmall,
+                          "Gives pending entries back, so that any consumer can claim them at once.",
+                          "key group (SILENT|FAIL|FATAL) IDS numids id ... [RETRYCOUNT count] [FORCE]"),
       row<Claim>(v2, 126, "xclaim", -6, kOneKey, kFrees, kSome, "Gives pending entries to another consumer.",
                  "key group consumer min-idle id ... [(IDLE|TIME) milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] "
                  "[LASTID id]"),

@@ -110,11 +110,32 @@ void StreamGroups::put(const StreamPending& pending) {
   const std::optional<std::string> old =
       put_values(pending_, name_key(pending.group) + id, pending.consumer, pending.delivered, pending.deliveries);
   if (old) {
-    const std::string_view owner = Decoder(*old).bytes();
-    if (owner == pending.consumer) return;
-    owned_.remove(prefix_of({pending.group, owner}) + id);
+    const Whose owner{pending.group, Decoder(*old).bytes()};
+    if (owner.consumer == pending.consumer && owns(owner, id)) return;
+    disown(owner, id);
   }
   owned_.add(prefix_of({pending.group, pending.consumer}) + id);
+}
+
+void StreamGroups::release(std::string_view group, StreamId id, uint64_t deliveries, std::optional<uint64_t> turn) {
+  const std::string turn_key = name_key(group).append(2, '\0');
+  uint64_t last_turn = 0;
+  if (const std::optional<std::string> element = owned_.find(turn_key))
+    read_values(std::string_view(*element).substr(turn_key.size()), last_turn);
+  const WallMillis time(turn.value_or(std::min(last_turn + 1, StreamPending::kTurnMax)));
+  if (time.value() > last_turn) put_values(owned_, turn_key, time.value());
+  const std::optional<std::string> old =
+      put_values(pending_, name_key(group) + id.key(), std::string_view(), time, deliveries);
+  if (old) disown({group, Decoder(*old).bytes()}, id.key());
+}
+
+// A consumer may have the empty name, too.
+bool StreamGroups::owns(Whose owner, std::string_view id_key) const {
+  return owner.consumer != "" || owned_.find(prefix_of(owner).append(id_key)).has_value();
+}
+
+void StreamGroups::disown(Whose owner, std::string_view id_key) {
+  if (owns(owner, id_key)) owned_.remove(prefix_of(owner).append(id_key));
 }
 
 bool StreamGroups::erase_pending(std::string_view group, StreamId id) {
@@ -122,7 +143,7 @@ bool StreamGroups::erase_pending(std::string_view group, StreamId id) {
   const std::optional<std::string> element = pending_.find(key);
   if (!element) return false;
   pending_.remove(*element);
-  owned_.remove(prefix_of({group, Decoder(std::string_view(*element).substr(key.size())).bytes()}) + id.key());
+  disown({group, Decoder(std::string_view(*element).substr(key.size())).bytes()}, id.key());
   return true;
 }
 

@@ -3,7 +3,7 @@
 //   groups     group | the last delivered id, the entries read
 //   consumers  group | consumer | the time when it was seen, [the optional time of StreamActivity, if that differs]
 //   pending    group | id | the consumer, the time and the number of deliveries
-//   owned      group | consumer | id
+//   owned      group | consumer | id, unless the entry is released;  group | 00 00 | the last turn of a released entry
 //
 // A name has 00 FF for each 00 and ends with 00 01, so names keep their order and none begins another.
 #pragma once
@@ -46,6 +46,8 @@ class StreamGroups {
   std::optional<StreamPending> find_pending(std::string_view group, StreamId id) const;
   // REQUIRES: its consumer exists.
   void put(const StreamPending& pending);
+  // Makes an entry pending without an owner, by default behind all such entries. REQUIRES: cluster version 4.
+  void release(std::string_view group, StreamId id, uint64_t deliveries, std::optional<uint64_t> turn = {});
   // Returns whether the entry was pending.
   bool erase_pending(std::string_view group, StreamId id);
 
@@ -64,6 +66,9 @@ class StreamGroups {
 
  private:
   static constexpr Cutting kCutting{.bytes_max = 256, .kept = 192};
+  // `owner` is the consumer that the tree of pending entries names.
+  bool owns(Whose owner, std::string_view id_key) const;
+  void disown(Whose owner, std::string_view id_key);
 
   Pages& pages_;
   Tree groups_{pages_, {.root = 1, .cutting = kCutting}};

@@ -47,15 +47,16 @@ struct PendingList {
     const StreamGroups& groups = keys.open<Stream>(0).groups();
     if (!count) return summarize(groups, answer);
     const size_t opened = answer.open(AnswerKind::kArray);
+    const WallMillis latest = std::max(now, keys.now());
     uint64_t found = 0;
-    groups.visit_pending(groups.pending_of({group, consumer}, first, last), consumer.has_value(),
-                         [&](const StreamPending& each) {
-                           const uint64_t idle = idle_time(each.delivered, std::max(now, keys.now()));
-                           if (found == *count || idle < idle_min) return found < *count;
-                           answer.array(4), answer.string(each.id.text()), answer.string(each.consumer);
-                           answer.integer(idle), answer.integer(each.deliveries);
-                           return ++found, true;
-                         });
+    groups.visit_pending(
+        groups.pending_of({group, consumer}, first, last), consumer.has_value(), [&](const StreamPending& each) {
+          if (found == *count || !is_idle(keys, each, latest, idle_min)) return found < *count;
+          answer.array(4), answer.string(each.id.text()), answer.string(each.consumer);
+          is_released(keys, each) ? answer.integer(-1) : answer.integer(idle_time(each.delivered, latest));
+          answer.integer(each.deliveries);
+          return ++found, true;
+        });
     answer.close(opened, found);
   }
   void summarize(const StreamGroups& groups, Answer& answer) const {
@@ -184,27 +185,36 @@ struct StreamInfo {
     facts["iids-duplicates"].integer(state.repeated);
   }
   Span limited(Span span) const { return span.limit(Direction::kForward, 0, count == 0 ? UINT64_MAX : count); }
-  void describe_pending(const StreamGroups& groups, StreamGroups::Whose whose, Facts& facts) const {
+  void describe_pending(const Keys& keys, const StreamGroups& groups, StreamGroups::Whose whose, Facts& facts,
+                        uint64_t released = 0) const {
     const Span all = groups.pending_of(whose);
     facts["pel-count"].integer(all.count);
+    if (released > 0) facts["nacked-count"].integer(released);
     Answer& answer = facts["pending"];
     answer.array(limited(all).count);
     groups.visit_pending(limited(all), whose.consumer.has_value(), [&](const StreamPending& each) {
       answer.array(whose.consumer ? 3 : 4);
       answer.string(each.id.text());
       if (!whose.consumer) answer.string(each.consumer);
-      return answer.integer(each.delivered.value()), answer.integer(each.deliveries), true;
+      answer.integer(is_released(keys, each) ? 0 : each.delivered.value());
+      answer.integer(each.deliveries);
+      return true;
     });
   }
   void describe(const Keys& keys, const Stream& stream, const StreamGroup& group, Answer& answer) const {
     const StreamGroups& groups = stream.groups();
-    Facts facts(answer, 7);
+    const Span consumers = groups.consumers_of(group.name);
+    uint64_t released = groups.pending_of({group.name}).count;
+    groups.visit_consumers(consumers, [&](const StreamConsumer& each) {
+      released -= groups.pending_of({group.name, each.name}).count;
+      return true;
+    });
+    Facts facts(answer, released > 0 ? 8 : 7);
     facts["name"].string(group.name);
     facts["last-delivered-id"].string(group.last_delivered.text());
     facts.number("entries-read", group.entries_read);
     facts.number("lag", stream.lag_of(group));
-    describe_pending(groups, {group.name}, facts);
-    const Span consumers = groups.consumers_of(group.name);
+    describe_pending(keys, groups, {group.name}, facts, released);
     facts["consumers"].array(consumers.count);
     groups.visit_consumers(consumers, [&](const StreamConsumer& consumer) {
       const bool has_active_time = keys.cluster_version() >= kVersion3;
@@ -215,7 +225,7 @@ struct StreamInfo {
         const std::optional<WallMillis> active = active_time_of(groups, consumer);
         active ? own["active-time"].integer(active->value()) : own["active-time"].integer(-1);
       }
-      return describe_pending(groups, {group.name, consumer.name}, own), true;
+      return describe_pending(keys, groups, {group.name, consumer.name}, own), true;
     });
   }
 };

@@ -204,7 +204,7 @@ struct StreamRead {
     for (const auto& [delivered, id, deliveries] : entries) {
       const Earlier earlier{idle_time(delivered, keys.time_of_day()), deliveries};
       if (answer_some(stream, stream.span_of(id, id), answer, [](StreamId) {}, earlier) == 0) break;
-      stream.groups().put(StreamPending{group, id, consumer, keys.time_of_day(), deliveries + 1});
+      stream.groups().put(StreamPending{group, id, consumer, keys.time_of_day(), one_more_delivery(keys, deliveries)});
       ++claimed;
     }
     return claimed;
@@ -218,7 +218,8 @@ struct StreamRead {
       const Span entry = stream.span_of(pending.id, pending.id);
       if (entry.count == 0) answer.array(2), answer.string(pending.id.text()), answer.null_array();
       const auto again = [&](StreamId) {
-        delivered.push_back({group, pending.id, consumer, keys.time_of_day(), pending.deliveries + 1});
+        delivered.push_back(
+            {group, pending.id, consumer, keys.time_of_day(), one_more_delivery(keys, pending.deliveries)});
       };
       if (entry.count > 0 && answer_some(stream, entry, answer, again) == 0) return false;
       return ++found, true;

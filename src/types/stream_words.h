@@ -77,6 +77,20 @@ inline void answer_entries(Answer& answer, const Stream& stream, Span span, Dire
 
 inline uint64_t idle_time(WallMillis since, WallMillis now) { return now.value() - std::min(since, now).value(); }
 
+inline bool is_released(const Keys& keys, const StreamPending& pending) {
+  return pending.is_released() && keys.cluster_version() >= kVersion4;
+}
+
+inline bool is_idle(const Keys& keys, const StreamPending& pending, WallMillis now, uint64_t idle_min) {
+  return idle_time(pending.delivered, now) >= idle_min || is_released(keys, pending);
+}
+
+// The count of an entry that XNACK has given up.
+inline constexpr uint64_t kDeliveriesMax = INT64_MAX;
+inline uint64_t one_more_delivery(const Keys& keys, uint64_t deliveries) {
+  return deliveries == kDeliveriesMax && keys.cluster_version() >= kVersion4 ? deliveries : deliveries + 1;
+}
+
 // A name as an error quotes it.
 inline std::string_view quoted(std::string_view name) {
   return name.substr(0, std::min<size_t>(name.find('\0'), 1_KiB));

@@ -23,6 +23,7 @@ struct Table {
     add("stream", stream_group_rows());
     add("stream", stream_info_rows());
     add("string", string_rows());
+    add("string", counter_rows());
     std::ranges::sort(rows, {}, [](const Row& each) { return std::tuple(each.name, each.version, each.number); });
     for (size_t i = 1; i < rows.size(); ++i) {
       if (rows[i - 1].name == rows[i].name) rows[i - 1].newer = &rows[i];

@@ -2,6 +2,8 @@
 import json
 import random
 
+import redis
+
 from cluster import Cluster
 from test_queues import Client
 
@@ -34,6 +36,57 @@ def test_json_documents_are_set_read_and_deleted():
                   ("EXPIRE d 1000", 1), ("JSON.SET d $ [] XX", "OK"), ("PERSIST d", 1),
                   ("SET text {", "OK"), ("JSON.GET text", Error("wrong kind")), ("JSON.DEL text", Error("wrong kind")),
                   ("JSON.DEL d $.a", 0), ("JSON.DEL d $", 1), ("JSON.DEL d", 0))
+
+
+def test_a_counter_stays_within_its_bounds_and_its_window():
+    check_answers(("INCREX n UBOUND 0", [0, 0]), ("EXISTS n", 0),
+                  ("INCREX n BYINT 2 UBOUND 3 EXAT 4000000000 ENX", [2, 2]),
+                  ("INCREX n BYINT 2 UBOUND 3 PERSIST", [2, 0]),
+                  ("INCREX n BYINT 2 UBOUND 3 SATURATE EXAT 5000000000 ENX", [3, 1]),
+                  ("INCREX n", [4, 1]), ("EXPIRETIME n", 4000000000),
+                  ("INCREX n BYFLOAT -9.5 LBOUND 0.25 SATURATE PERSIST", ["0.25", "-3.75"]), ("TTL n", -1),
+                  ("INCREX n", Error("not an integer")), ("INCREX n BYFLOAT 1 EXAT 1", ["1.25", "1"]), ("EXISTS n", 0),
+                  (f"INCREX n BYINT {-2**63}", [-2**63, -2**63]), ("INCREX n BYINT -1", [-2**63, 0]),
+                  ("INCREX n LBOUND 5 SATURATE", Error("overflow")), ("INCREX n LBOUND 2 UBOUND 1", Error("greater")),
+                  ("INCREX n ENX", Error("requires")), ("INCREX n BYFLOAT inf", Error("Infinity")))
+
+
+def test_a_released_entry_has_no_owner_and_is_claimed_at_once():
+    never, most = 10**14, 2**63 - 1
+    released = [["1-0", "", -1, 0], ["2-0", "", -1, most], ["4-0", "", -1, 0]]
+    check_answers(("XGROUP CREATE s g 0 MKSTREAM", "OK"), *((f"XADD s {n}-0 f v", f"{n}-0") for n in range(1, 5)),
+                  ("XREADGROUP GROUP g c COUNT 3 STREAMS s >", [["s", [[f"{n}-0", ["f", "v"]] for n in range(1, 4)]]]),
+                  ("XNACK s g SILENT IDS 2 1-0 4-0", 1), ("XNACK s g FATAL IDS 1 2-0", 1),
+                  ("XNACK s g FAIL IDS 2 4-0 9-0 FORCE", 1), ("XNACK s other FAIL IDS 1 3-0", Error("NOGROUP")),
+                  ("XPENDING s g", [4, "1-0", "4-0", [["c", "1"]]]), (f"XPENDING s g IDLE {never} - + 9", released),
+                  ("COPY s t", 1), (f"XPENDING t g IDLE {never} - + 9", released),
+                  ("XGROUP DELCONSUMER s g c", 1), ("XACK s g 4-0", 1),
+                  (f"XCLAIM s g d {never} 2-0", [["2-0", ["f", "v"]]]),
+                  (f"XAUTOCLAIM s g d {never} 0 JUSTID", ["0-0", ["1-0"], []]),
+                  ("XPENDING s g", [2, "1-0", "2-0", [["d", "2"]]]),
+                  ("XNACK s g FAIL IDS 1 2-0", 1), (f"XPENDING s g IDLE {never} - + 9", [released[1]]))
+
+
+def test_released_entries_outlive_a_dump_and_belong_to_no_consumer_without_a_name():
+    with Cluster(1) as cluster:
+        client = redis.Redis(port=cluster.nodes[0].resp)
+        client.xgroup_create("s", "g", "0", mkstream=True)
+        for number in range(1, 4):
+            client.xadd("s", {"f": "v"}, id=f"{number}-0")
+        client.xreadgroup("g", "c", {"s": ">"})
+        client.execute_command(*"XNACK s g FAIL IDS 2 2-0 1-0".split())
+        client.restore("t", 0, client.dump("s"))
+        client.restore("u", 0, client.dump("s"))
+        call = Client(cluster.nodes[0].resp)
+        assert call("XNACK u g FAIL IDS 1 3-0") == 1
+        [[_, claimed]] = call("XREADGROUP GROUP g d CLAIM 3600000 STREAMS u >")
+        assert [each[0] for each in claimed] == ["2-0", "1-0", "3-0"], "in the order of their release"
+        assert [each["name"] for each in client.xinfo_consumers("t", "g")] == [b"c"]
+        for key in "st":
+            assert client.xclaim(key, "g", "", 3_600_000, ["2-0", "3-0"], justid=True) == [b"2-0"]
+            assert client.xgroup_delconsumer(key, "g", "") == 1
+            left = client.xpending_range(key, "g", "-", "+", 9)
+            assert [(each["message_id"], each["consumer"]) for each in left] == [(b"1-0", b""), (b"3-0", b"c")]
 
 
 def draw_json(rng, depth):

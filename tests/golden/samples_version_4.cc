@@ -30,7 +30,7 @@ std::string page_of_numbers(types::Page::Items items, const std::string& score) 
 }  // namespace
 
 Samples samples_of_version_4() {
-  return {
+  Samples samples = {
       {"controller/command/55",
        ctrl::encode_command(
            {{},
@@ -53,6 +53,8 @@ Samples samples_of_version_4() {
                                                .value = kv::make_patch("a base", "a case")})},
       {"txn/fetched", write_fields(kv::Fetched{.abilities = {.takes_patches = true}})},
   };
+  samples.merge(samples_of_types(kVersion4));
+  return samples;
 }
 
 }  // namespace flux::golden

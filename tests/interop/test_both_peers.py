@@ -16,7 +16,7 @@ sys.path.insert(0, str(ROOT / "tests/differential"))
 import resp_differential as differential  # noqa: E402  (its folder comes first)
 from documented_calls import KEYS, LEFT_OUT, DocumentedMaker, read_docs, tokens_of  # noqa: E402
 from since_7_0 import shortest  # noqa: E402
-from type_replies import encode, parse, with_leaves, without_facts  # noqa: E402
+from type_replies import Reply, encode, parse, with_leaves, without_facts  # noqa: E402
 
 CASES = int(os.environ.get("FLUX_CASES", 600))
 PEERS = (("valkey-server", "9.1"), ("redis-server", "8.8"))
@@ -45,6 +45,15 @@ def with_fewest_digits(text):
     return shortest(float(text)).encode() if is_long else text
 
 
+def without_no_releases(reply):
+    """FluxKV shows this fact of a group only if it is not 0."""
+    if not isinstance(reply.value, list):
+        return reply
+    if (b"nacked-count", b"0") in itertools.pairwise(each.value for each in reply.value):
+        return without_facts(reply, (b"nacked-count",))
+    return Reply(reply.kind, [without_no_releases(each) for each in reply.value])
+
+
 def are_alike(item, theirs, ours):
     if item is None or not theirs or not ours or theirs == ours:
         return differential.are_alike(item, theirs, ours)
@@ -58,7 +67,7 @@ def are_alike(item, theirs, ours):
                    for a, b in zip(both[0].value, both[1].value, strict=True))
     if name == "XINFO":
         lacking = () if OF_PRODUCERS[0] in ours else OF_PRODUCERS
-        return differential.are_alike(item, encode(without_facts(both[0], (*lacking, b"nacked-count"))), ours)
+        return differential.are_alike(item, encode(without_facts(without_no_releases(both[0]), lacking)), ours)
     if name.startswith(("Z", "BZ")) and not differential.are_alike(item, theirs, ours):
         theirs, ours = (encode(with_leaves(each, with_fewest_digits)) for each in both)
     return differential.are_alike(item, theirs, ours)

@@ -58,6 +58,33 @@ class NewerMaker(TypeMaker):
                     ["XREADGROUP", "GROUP", pick("g", "g2"), "c", "COUNT", "3", "STREAMS", "x", ">"],
                     ["XPENDING", "x", pick("g", "g2")], ["XRANGE", "x", "-", "+"])
 
+    def of_counters(self):
+        pick, maybe, key = self.pick, self.maybe, self.rarely(["hash", "string"], self.pick("a", "b"))
+        whole = ["0", "1", "-1", "7", "-20", str(2**63 - 1), str(-2**63)]
+        is_real = self.rng.random() < 0.4
+        numbers = whole + ["0.1", "-2.5", "1e20", "1e4932", "-1e4932"] if is_real else whole
+        bounds = numbers + ["inf", "-inf"] * is_real
+        options = [["BYFLOAT", pick(*numbers)] if is_real else maybe("BYINT", pick(*numbers), share=0.8),
+                   maybe("LBOUND", pick(*bounds)), maybe("UBOUND", pick(*bounds)), maybe("SATURATE"),
+                   pick([], ["PERSIST"], ["EXAT", pick("1", *LATER), *maybe("ENX")])]
+        self.rng.shuffle(options)
+        add = ["INCREX", key, *(word for option in options for word in option)]
+        return pick(add, add, add, ["SET", key, pick(*bounds)], ["MGET", key], ["EXPIRETIME", key], ["DEL", "a"])
+
+    def of_releases(self):
+        pick, group, consumer = self.pick, self.pick("g", "g", "g", "none"), self.pick("c", "d", "")
+        ids = self.some(lambda: f"{self.rng.randint(1, 12)}-1")
+        never = "9" * 14  # only a released entry is so idle
+        release = ["XNACK", "x", group, pick("SILENT", "FAIL", "FATAL"), "IDS", str(len(ids)), *ids,
+                   *self.maybe("RETRYCOUNT", "5", share=0.2), *self.maybe("FORCE", share=0.2)]
+        return pick(release, release, ["XREADGROUP", "GROUP", "g", consumer, "STREAMS", "x", "0"],
+                    ["XREADGROUP", "GROUP", "g", consumer, "COUNT", "3", "STREAMS", "x", ">"],
+                    ["XCLAIM", "x", "g", consumer, pick("0", never), *ids, *self.maybe("JUSTID")],
+                    ["XAUTOCLAIM", "x", "g", consumer, pick("0", never), "0", "COUNT", "2"], ["XACK", "x", "g", *ids],
+                    ["XPENDING", "x", "g"], ["XPENDING", "x", "g", "IDLE", never, "-", "+", "20"], ["XDEL", "x", ids[0]],
+                    ["XGROUP", "DELCONSUMER", "x", "g", consumer], ["XINFO", "GROUPS", "x"],
+                    ["COPY", "x", "y", "REPLACE"], ["XPENDING", "y", "g"])
+
     def case(self, make):
         beginning = [["SET", "string", "v"], ["HSET", "hash", *(f"f{i // 2}" for i in range(self.size // 2 * 2))],
                      *(["XADD", "x", f"{i}-1", "f", "v"] for i in range(1, 11)),
@@ -85,6 +112,10 @@ def test_fields_with_deadlines_and_conditional_writes_are_those_of_valkey():
 
 def test_digests_and_deletions_of_entries_are_those_of_redis():
     compare("redis-server", "8.8", [NewerMaker.of_redis_strings, NewerMaker.of_deletions])
+
+
+def test_bounded_counters_and_released_entries_are_those_of_redis():
+    compare("redis-server", "8.8", [NewerMaker.of_counters, NewerMaker.of_releases])
 
 
 def test_keys_migrate_from_redis_8_and_valkey_9():

@@ -90,18 +90,21 @@ def test_the_keys_of_commands_that_only_redis_8_has_are_fetched():
 def test_what_only_redis_8_has_is_named_and_left_out():
     with Source(program=redis_8()) as source, Cluster(1) as cluster:
         source.run("ARSET array 5 hello 12 1.5 a-longer-element", "ARINSERT ring a b", "VADD vectors VALUES 2 1 2 e",
-                   "XADD once IDMP producer id * f v", "XADD released 1-1 f v", "XGROUP CREATE released g 0",
-                   "XREADGROUP GROUP g c STREAMS released >", "XNACK released g FAIL IDS 1 1-1", "SET k v")
+                   "XADD once IDMP producer id * f v", *(f"XADD released {n}-1 f v" for n in (1, 2, 3)),
+                   "XGROUP CREATE released g 0", "XREADGROUP GROUP g c STREAMS released >",
+                   "XNACK released g FAIL IDS 2 3-1 1-1", "SET k v")
         refusal = cluster.ctl("import", source.save(), ok=False)
-        for words in ("an array: 2 keys", "vectorset: 1 key", "IDMP: 1 key", "XNACK has released: 1 key"):
+        for words in ("an array: 2 keys", "vectorset: 1 key", "IDMP: 1 key"):
             assert words in refusal, refusal
         with Follow(cluster, source.address, "--skip-unsupported") as follow:
             follow.wait_caught_up()
-            source.run("ARSET array 9 more", "XADD k2 IDMPAUTO producer * f v")
+            source.run("ARSET array 9 more", "XADD k2 IDMPAUTO producer * f v", "XNACK released g FAIL IDS 1 2-1")
             assert "left out" in follow.cut_over()
         ours = raw_client(cluster.nodes[0].resp)
         assert sorted(ours.keys()) == [b"k", b"k2", b"once", b"released"]
-        assert ours.execute_command("XAUTOCLAIM", "released", "g", "ada", 0, 0, "JUSTID")[1] == [b"1-1"]
+        assert [each[1] for each in ours.execute_command("XINFO", "CONSUMERS", "released", "g")] == [b"c"]
+        [[_, claimed]] = ours.execute_command(*"XREADGROUP GROUP g ada CLAIM 3600000 STREAMS released >".split())
+        assert [each[0] for each in claimed] == [b"3-1", b"1-1", b"2-1"]
 
 
 def test_a_capped_queue_of_redis_6_is_cut_over():

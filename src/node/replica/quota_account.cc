@@ -19,8 +19,8 @@ Status quota_reached(const QuotaAccount& account, uint64_t limit, std::string_vi
 
 // Whether a command that counts as erasing may make a key, a consumer or a longer name.
 bool may_add(const api::Command& command) {
-  constexpr std::string_view kNames[] = {"blmove", "brpoplpush", "lmove",  "rpoplpush",
-                                         "smove",  "xautoclaim", "xclaim", "xreadgroup"};
+  constexpr std::string_view kNames[] = {"blmove",     "brpoplpush", "lmove", "rpoplpush", "smove",
+                                         "xautoclaim", "xclaim",     "xnack", "xreadgroup"};
   if (const auto* const rename = std::get_if<api::Copy>(&command))
     return rename->destination.size() > rename->source.size();
   const auto* const operation = std::get_if<api::Operation>(&command);

@@ -179,6 +179,7 @@ inline constexpr std::string_view kSampleCalls[] = {
     "xreadgroup group g c count 1 claim 100000 streams x >",
     "xtrim x maxlen 1 acked",
     "xcfgset x idmp-duration 60 idmp-maxsize 5",
+    "xnack x g fatal ids 1 9-9 retrycount 2 force",
     "xack x g 1-1",
     "xackdel x g acked ids 1 1-1",
     "xdelex x delref ids 1 7-7",
@@ -214,6 +215,7 @@ inline constexpr std::string_view kSampleCalls[] = {
     "json.clear j $.o",
     "json.del j $.a[0:1]",
     "json.forget j2 $",
+    "increx tn byfloat 1.5 lbound 0 ubound 1 saturate ex 100 enx",
 };
 
 }  // namespace flux::types::testing

@@ -1,5 +1,5 @@
 // Goal: a processor with a wider long double computes exactly as one with a narrower one. Here, double is the narrower.
-#include "kv/numbers.h"
+#include "types/numbers.h"
 
 #include <fmt/core.h>
 #include <gtest/gtest.h>
@@ -9,7 +9,7 @@
 
 #include "base/rng.h"
 
-namespace flux::kv {
+namespace flux::types {
 namespace {
 
 constexpr FloatBits kBitsOfDouble{DBL_MANT_DIG};
@@ -38,4 +38,4 @@ TEST(NarrowFloats, a_tie_is_decided_by_bits_that_a_long_double_lacks) {
 }
 
 }  // namespace
-}  // namespace flux::kv
+}  // namespace flux::types

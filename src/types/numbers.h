@@ -8,7 +8,7 @@
 
 #include "base/cluster_version.h"
 
-namespace flux::kv {
+namespace flux::types {
 
 // The bits of a significand. Redis on x86 has 64, and a long double of Arm has 113.
 struct FloatBits {
@@ -27,4 +27,4 @@ std::optional<long double> parse_float(std::string_view text, FloatBits bits = {
 // Returns the shortest form with at most 17 decimals, no exponent and no trailing zeros, as in replies to INCRBYFLOAT.
 std::string format_float(long double value);
 
-}  // namespace flux::kv
+}  // namespace flux::types

@@ -1,4 +1,4 @@
-#include "kv/numbers.h"
+#include "types/numbers.h"
 
 #include <algorithm>
 #include <cerrno>
@@ -7,7 +7,7 @@
 #include <cstdio>
 #include <cstdlib>
 
-namespace flux::kv {
+namespace flux::types {
 namespace {
 
 constexpr size_t kFloatBytes = 5 * 1024;
@@ -69,4 +69,4 @@ std::string format_float(long double value) {
   return text == "-0" ? "0" : text;
 }
 
-}  // namespace flux::kv
+}  // namespace flux::types
