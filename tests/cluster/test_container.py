@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import random
 import re
+import select
 import socket
 
 import redis
@@ -72,9 +73,13 @@ def outcome(node, *commands):
 def test_a_large_string_needs_three_times_its_size():
     with in_containers(512, 3) as cluster:
         before = [resident_most(node) for node in cluster.nodes]
-        assert outcome(cluster.leader(), ("SET", "k", NOISE[:100 * MIB]))
+        door = cluster.leader()
+        assert outcome(door, ("SET", "k", NOISE[:100 * MIB]))
         cluster.wait_converged()
-        assert all(resident_most(node) - idle <= 300 for node, idle in zip(cluster.nodes, before))
+        # A leader whose disk is late gives way. It then forwards the write, and needs all that it has reserved.
+        has_forwarded = "group 1 t2" in door.log.read_text()
+        for node, idle in zip(cluster.nodes, before):
+            assert resident_most(node) - idle <= 300 + (32 if has_forwarded and node is door else 0), node.name
         wait_for("free buffers", lambda: all(used_mib(node) < 160 for node in cluster.nodes))
 
 
@@ -90,6 +95,18 @@ def test_large_writes_wait_for_each_other_and_refuse_no_small_one():
         for commands in [("SET", "k", NOISE)], [("SET", number, NOISE[:20 * MIB]) for number in range(6)]:
             assert not outcome(node, *commands)
         assert client.strlen("k") == 40 * MIB and not client.exists(0) and resident_most(node) <= 512
+
+
+def test_a_large_write_that_waits_for_a_lock_lets_its_holder_finish():
+    with Cluster(1, flags=PATIENT) as cluster, contextlib.ExitStack() as stack:
+        address = "127.0.0.1", cluster.nodes[0].resp
+        holder, waiter = (stack.enter_context(socket.create_connection(address, 60)) for _ in range(2))
+        request = memoryview(bulk("SET", "k", NOISE))
+        waiter.sendall(request[:-1])
+        holder.sendall(request)
+        wait_for("lock", lambda: cluster.metric_sum("fluxkv_txn_locks") or select.select([holder], [], [], 0)[0], 60)
+        waiter.sendall(request[-1:])
+        assert holder.recv(5) == waiter.recv(5) == b"+OK\r\n"
 
 
 def all_served(door, clients, *command):

@@ -69,6 +69,18 @@ TEST_F(WriteQueueTest, an_entry_that_is_full_is_followed_by_another) {
   EXPECT_FALSE(queue_.has_gathered());
 }
 
+TEST_F(WriteQueueTest, a_retry_lasts_until_the_writes_that_it_has_passed_are_taken) {
+  gather("passed");
+  std::vector<WaitingWrite> waiting;
+  waiting.push_back(numbered(1));
+  queue_.retry_first(std::move(waiting));
+  queue_.take_gathered();
+  EXPECT_TRUE(queue_.is_retry_under_way());
+  queue_.take_gathered();
+  gather("later");
+  EXPECT_FALSE(queue_.is_retry_under_way());
+}
+
 TEST_F(WriteQueueTest, a_write_that_passes_the_others_has_an_entry_of_its_own) {
   queue_.gather_alone_first(numbered(1));
   gather("later");

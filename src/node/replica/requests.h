@@ -127,8 +127,9 @@ struct EntryDraft {
   std::vector<WriteWaiter> waiters;  // one per request, in order
   bool has_scripts = false;          // or other requests for the ScriptStage
   size_t work_bytes = 0;
-  bool copies = false;     // see ExpectedWork
-  bool is_closed = false;  // no further request joins it
+  bool copies = false;      // see ExpectedWork
+  bool is_closed = false;   // no further request joins it
+  bool ends_retry = false;  // see WriteQueue::retry_first()
 };
 
 // Calls `visit(request, waiter)` for each request of an entry. The waiters are moved out. A change of the membership

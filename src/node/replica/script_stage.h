@@ -133,6 +133,7 @@ class ScriptStage {
   api::SharedText head_;                      // of its script
   Chains chains_;
   LockQueue locks_{state_machine_};
+  MonoTime retry_not_before_;
   bool is_locking_ = false;  // there may be locks, or requests that wait for them or for the coordinator
   // Scripts that have needed another group lately, and until when their calls are not tried here.
   std::map<std::string, MonoTime> crossing_texts_;

@@ -10,6 +10,8 @@ namespace {
 
 // See kv::Lock::gives_up.
 constexpr Micros kLockGivesUpAfter = Millis(200);
+// A retry copies the request twice, on the loop. The end of a lock does not wait for this pause.
+constexpr Micros kRetryPausePerMiB = Millis(10);
 constexpr Micros kCrossingRemembered = Millis(1'000);
 constexpr size_t kCrossingTextsMax = 1'000;
 
@@ -113,16 +115,17 @@ bool ScriptStage::wait_for_locks(const Footprint& footprint, std::string_view by
   conflicts.any ? locks_.add_waiter(footprint, waiter.number, now) : locks_.add_waiter({}, waiter.number, now);
   if (lane != 0) latched_lanes_.insert(lane);
   waiter.waits.set(api::Wait::kLock, now);
+  retry_not_before_ = std::max(retry_not_before_, now + kRetryPausePerMiB * static_cast<int64_t>(bytes.size() / 1_MiB));
   writes_.add_latched({.request = std::string(bytes), .waiter = std::move(waiter)});
   return true;
 }
 
 void ScriptStage::retry_locked() {
-  if (running_ != nullptr || !writes_.has_latched()) return;
+  if (running_ != nullptr || !writes_.has_latched() || host_.loop().now() < retry_not_before_) return;
   std::vector<WaitingWrite> waiters = writes_.take_latched();
   latched_lanes_.clear();
   locks_.take_waiters(waiters);
-  writes_.gather_first(std::move(waiters));
+  writes_.retry_first(std::move(waiters));
 }
 
 bool ScriptStage::needs_coordinator(const api::DecodedRequest& request) {

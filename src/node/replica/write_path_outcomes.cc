@@ -223,7 +223,8 @@ void WritePath::fail_late_unproposed(MonoTime now, const Status& no_leader) {
     return Status(ErrorCode::kUnavailable, "the disk did not answer in time; nothing was done");
   };
   fail(queue_.take_late_pending(now), ahead_.waits_for_sizes() && replica_.leads() ? slow_disk() : no_leader);
-  scripts_.retry_locked();
+  // The Finish that ends their wait may be among the gathered writes.
+  if (!queue_.is_retry_under_way() || !has_room_for_next()) scripts_.retry_locked();
   if (queue_.has_deferred()) retry_deferred();
   if (!has_room_for_next()) {
     fail(queue_.take_late_gathered(now),

@@ -73,6 +73,13 @@ void WriteQueue::gather_first(std::vector<WaitingWrite> writes) {
   std::move(others.begin(), others.end(), std::back_inserter(gathered_));
 }
 
+void WriteQueue::retry_first(std::vector<WaitingWrite> writes) {
+  gather_first(std::move(writes));
+  if (has_gathered()) gathered_.back().ends_retry = true;
+}
+
+bool WriteQueue::is_retry_under_way() const { return std::ranges::any_of(gathered_, &EntryDraft::ends_retry); }
+
 void WriteQueue::gather_alone_first(WaitingWrite write) {
   std::vector<WaitingWrite> one;
   one.push_back(std::move(write));

@@ -56,6 +56,10 @@ class WriteQueue {
   std::vector<WriteWaiter> take_gathered_if(absl::FunctionRef<bool(const WriteWaiter&)> is_taken);
   // Gathers writes again, before all others.
   void gather_first(std::vector<WaitingWrite> writes);
+  // The same for writes that may well go on waiting. The retry is under way until all that is gathered now has been
+  // taken. Retries that come sooner could pass the same writes for ever.
+  void retry_first(std::vector<WaitingWrite> writes);
+  bool is_retry_under_way() const;
   // Gathers a write before all others, in an entry that no other one joins.
   void gather_alone_first(WaitingWrite write);
 
