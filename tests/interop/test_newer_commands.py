@@ -81,9 +81,9 @@ class NewerMaker(TypeMaker):
                     ["XREADGROUP", "GROUP", "g", consumer, "COUNT", "3", "STREAMS", "x", ">"],
                     ["XCLAIM", "x", "g", consumer, pick("0", never), *ids, *self.maybe("JUSTID")],
                     ["XAUTOCLAIM", "x", "g", consumer, pick("0", never), "0", "COUNT", "2"], ["XACK", "x", "g", *ids],
-                    ["XPENDING", "x", "g"], ["XPENDING", "x", "g", "IDLE", never, "-", "+", "20"], ["XDEL", "x", ids[0]],
+                    ["XPENDING", "x", "g"], ["XPENDING", "x", "g", "IDLE", never, "-", "+", "20"],
                     ["XGROUP", "DELCONSUMER", "x", "g", consumer], ["XINFO", "GROUPS", "x"],
-                    ["COPY", "x", "y", "REPLACE"], ["XPENDING", "y", "g"])
+                    ["COPY", "x", "y", "REPLACE"], ["XPENDING", "y", "g"], ["XDEL", "x", ids[0]])
 
     def case(self, make):
         beginning = [["SET", "string", "v"], ["HSET", "hash", *(f"f{i // 2}" for i in range(self.size // 2 * 2))],
