@@ -73,13 +73,9 @@ def outcome(node, *commands):
 def test_a_large_string_needs_three_times_its_size():
     with in_containers(512, 3) as cluster:
         before = [resident_most(node) for node in cluster.nodes]
-        door = cluster.leader()
-        assert outcome(door, ("SET", "k", NOISE[:100 * MIB]))
+        assert outcome(cluster.leader(), ("SET", "k", NOISE[:100 * MIB]))
         cluster.wait_converged()
-        # A leader whose disk is late gives way. It then forwards the write, and needs all that it has reserved.
-        has_forwarded = "group 1 t2" in door.log.read_text()
-        for node, idle in zip(cluster.nodes, before):
-            assert resident_most(node) - idle <= 300 + (32 if has_forwarded and node is door else 0), node.name
+        assert all(resident_most(node) - idle <= 300 for node, idle in zip(cluster.nodes, before))
         wait_for("free buffers", lambda: all(used_mib(node) < 160 for node in cluster.nodes))
 
 
