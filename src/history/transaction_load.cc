@@ -97,19 +97,19 @@ std::vector<std::string> TransactionLoad::keys_of(Type type) const {
 
 TransactionLoad::Pipeline TransactionLoad::draw(uint64_t client, int64_t now_us) {
   Pipeline pipeline;
+  const bool is_ordered = client <= options_.ordered_clients;
   if (unread_) {
     pipeline = draw_final_reads(client, now_us);
   } else {
-    const bool is_ordered = client <= options_.ordered_clients;
     const size_t size = rng_.chance(is_ordered ? 0.5 : 0.25) ? rng_.between(1, options_.pipeline_max) : 1;
     // Nothing may follow a WATCH, because another EXEC would end it.
     while (pipeline.size() < size && (pipeline.empty() || pipeline.back().type != Type::kWatch)) {
       pipeline.push_back(draw_request(client, now_us));
     }
-    if (is_ordered && pipeline.size() > 1) {
-      add_command(*pipeline.insert(pipeline.begin(), {.type = Type::kOrder}), {"CLIENT", "CROSS-GROUP", "ORDERED"});
-    }
   }
+  // Each pipeline asks, because its connection may be a new one.
+  if (is_ordered && pipeline.size() > 1)
+    add_command(*pipeline.insert(pipeline.begin(), {.type = Type::kOrder}), {"CLIENT", "CROSS-GROUP", "ORDERED"});
   for (Request& request : pipeline) request.client = client;
   return pipeline;
 }

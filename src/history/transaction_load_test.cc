@@ -135,6 +135,14 @@ TEST(TransactionLoad, a_reversed_pipeline_is_a_violation_only_for_an_ordered_cli
   }
 }
 
+TEST(TransactionLoad, the_final_reads_of_an_ordered_client_ask_for_their_order) {
+  TransactionLoad load({.ordered_clients = 1}, Rng(1));
+  load.begin_final_reads();
+  const TransactionLoad::Pipeline pipeline = load.draw(1, 0);
+  ASSERT_GT(pipeline.size(), 2u);
+  EXPECT_EQ(pipeline.front().type, TransactionLoad::Request::Type::kOrder);
+}
+
 TEST(TransactionLoad, crossslot_is_a_violation) {
   TransactionLoad load({}, Rng(1));
   TransactionLoad::Request request = load.draw(1, 0).front();
