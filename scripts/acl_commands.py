@@ -46,6 +46,7 @@ OWN = [
     ("waitaof", ["slow", "connection"], 0),
     ("xackdel", ["write", "stream", "fast"], 2),
     ("xcfgset", ["write", "stream", "fast"], 2),
+    ("xidmprecord", ["write", "stream", "fast"], 2),
     ("xnack", ["write", "stream", "fast"], 2),
     ("xdelex", ["write", "stream", "fast"], 2),
 ]

@@ -426,6 +426,7 @@ constexpr Command kCommands[] = {
     {"xgroup|destroy", 0x8804, 2, 2, false, 0x82, 0x82},
     {"xgroup|help", 0x8800, 0, 0, false, 0x0, 0x0},
     {"xgroup|setid", 0x8804, 2, 2, false, 0x22, 0x22},
+    {"xidmprecord", 0x4804, 2, 2, false, 0x0, 0x0},
     {"xinfo", 0x8000, 0, 0, false, 0x0, 0x0},
     {"xinfo|consumers", 0x8802, 1, 1, false, 0x11, 0x11},
     {"xinfo|groups", 0x8802, 1, 1, false, 0x11, 0x11},

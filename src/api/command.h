@@ -178,6 +178,7 @@ struct Restore {
   std::string_view contents;  // as Aspect::kContents returns them
   Expiry expiry;
   bool replace = false;
+  bool is_document = false;  // a string that is JSON becomes a document, as by JSON.SET. From cluster version 4 on
 };
 
 // Sets a key to its value in a backup. The result's integer is an Outcome. A large value comes in several pieces,
@@ -211,6 +212,7 @@ struct Load {
   std::string_view contents;  // as Aspect::kContents returns them
   bool is_fragment = false;   // the contents end anywhere, and the next piece continues them. From cluster version 4 on
   uint32_t zeros = 0;         // a string has so many before the contents. Likewise, and never in a fragment
+  bool is_document = false;   // as in Restore. Only in the last piece, and not with `zeros`
 };
 
 // A command of src/types, as that library has parsed it. The result's value is a types::Answer.

@@ -166,6 +166,7 @@ struct ScanRequest {
   std::string_view end;    // encoded key, excluded; empty: the end of the keyspace
   size_t keys_max = 10;    // at most kScanKeysMax; a page also ends after kScanBytesTarget
   bool values = false;
+  bool tells_documents = false;  // sets Item::is_document; REQUIRES: cluster version 4
 };
 // Counts the keys of a keyspace, including expired keys that are not deleted yet.
 struct CountRequest {};
@@ -224,6 +225,7 @@ struct Item {
   Version version;
   std::optional<WallMillis> deadline;
   uint64_t omitted_bytes = 0;  // in a scan: the size of a string that is too large for `value`
+  bool is_document = false;    // see ScanRequest::tells_documents
 };
 
 // Large buffers that the values of a reply point into. Whoever keeps them needs no copy of those values.

@@ -71,8 +71,9 @@ enum class Aspect : uint8_t {
   // Numbers: the milliseconds since the key was used, and its frequency under an LFU policy. Only a leader that evicts
   // by uses has them; otherwise as kNothing.
   kUse = 24,
+  kIsDocument = 25,  // Numbers: 1 for a string that a JSON command has written last, and 0 for any other value
 };
-constexpr Aspect last_of(Aspect) { return Aspect::kUse; }
+constexpr Aspect last_of(Aspect) { return Aspect::kIsDocument; }
 // Whether the keys of a read have one answer together.
 constexpr bool joins_keys(Aspect aspect) { return aspect == Aspect::kOperation || aspect == Aspect::kAwait; }
 // Whether the answer may take much more work than its size.

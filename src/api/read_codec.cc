@@ -17,6 +17,8 @@ namespace {
 constexpr uint8_t kSessionWithLineage = 6;
 // A flag of an item: the size of a string that it omits follows (cluster version 2).
 constexpr uint8_t kOmitsValue = 0x80;
+// A flag of an item, only in the answer to a scan that asks for it (cluster version 4).
+constexpr uint8_t kIsDocument = 0x40;
 
 bool has_lineage(std::span<const Position> positions) {
   return std::ranges::any_of(positions, [](const Position& position) { return position.config != ConfigNum(); });
@@ -131,6 +133,7 @@ OwnedRead::OwnedRead(const ReadRequest& request)
                    kind_ = Kind::kScan;
                    scan_keys_max_ = static_cast<uint32_t>(std::min<size_t>(scan.keys_max, kScanKeysMax));
                    scan_values_ = scan.values;
+                   scan_tells_documents_ = scan.tells_documents;
                    keep(scan.start);
                    keep(scan.end);
                  },
@@ -172,8 +175,11 @@ ReadRequest OwnedRead::view(std::vector<std::string_view>& keys) const {
       request.what = GetRequest{.keys = std::span(keys).first(run_.size()), .run = run_};
       break;
     case Kind::kScan:
-      request.what =
-          ScanRequest{.start = keys.at(0), .end = keys.at(1), .keys_max = scan_keys_max_, .values = scan_values_};
+      request.what = ScanRequest{.start = keys.at(0),
+                                 .end = keys.at(1),
+                                 .keys_max = scan_keys_max_,
+                                 .values = scan_values_,
+                                 .tells_documents = scan_tells_documents_};
       break;
     case Kind::kCount:
       request.what = CountRequest{};
@@ -238,7 +244,7 @@ Status OwnedRead::encode(const ReadRequest& request, std::string& out) {
           },
           [&](const ScanRequest& scan) {
             begin(Kind::kScan);
-            encoder.u8(scan.values ? 1 : 0);
+            encoder.u8(static_cast<uint8_t>((scan.values ? 1 : 0) | (scan.tells_documents ? 2 : 0)));
             encoder.varint(scan.keys_max);
             encoder.varint(2);
             encoder.bytes(scan.start);
@@ -302,8 +308,9 @@ Result<OwnedRead> OwnedRead::decode(std::string_view bytes, Sender sender) {
   read.keyspace_ = read_keyspace(decoder);
   if (read.kind_ == Kind::kScan) {
     const uint8_t flags = decoder.u8();
-    if (flags > 1) decoder.fail();
-    read.scan_values_ = flags != 0;
+    if (flags > 3) decoder.fail();
+    read.scan_values_ = (flags & 1) != 0;
+    read.scan_tells_documents_ = (flags & 2) != 0;
     read.scan_keys_max_ = static_cast<uint32_t>(std::min<uint64_t>(decoder.varint(), kScanKeysMax));
   }
   if (read.kind_ == Kind::kFeed) {
@@ -403,7 +410,8 @@ Status OwnedReadReply::encode(const ReadReply& reply, std::string& out) {
   }
   for (const Item& item : reply.items) {
     encoder.u8(static_cast<uint8_t>((item.found ? 1 : 0) | (item.deadline ? 2 : 0) | static_cast<int>(item.type) << 2 |
-                                    (item.omitted_bytes != 0 ? kOmitsValue : 0)));
+                                    (item.omitted_bytes != 0 ? kOmitsValue : 0) |
+                                    (item.is_document ? kIsDocument : 0)));
     encoder.bytes(item.key);
     if (!item.found) continue;
     encoder.bytes(item.value);
@@ -443,7 +451,8 @@ Status OwnedReadReply::decode(std::string_view bytes) {
     Item& item = items_.emplace_back();
     const uint8_t flags = decoder.u8();
     item.found = (flags & 1) != 0;
-    item.type = static_cast<ValueType>((flags & ~kOmitsValue) >> 2);
+    item.type = static_cast<ValueType>((flags & ~(kOmitsValue | kIsDocument)) >> 2);
+    item.is_document = (flags & kIsDocument) != 0;
     if (item.type > last_of(ValueType()) || (!item.found && flags != 0)) decoder.fail();
     item.key = keep(decoder.bytes());
     if (!item.found) continue;

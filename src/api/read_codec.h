@@ -92,6 +92,7 @@ class OwnedRead {
   KeyspaceRef keyspace_;
   uint32_t scan_keys_max_ = 0;
   bool scan_values_ = false;
+  bool scan_tells_documents_ = false;
   FeedRequest feed_;
   CopiesRequest copies_;  // kIndex: only its group
   std::vector<Position> after_;

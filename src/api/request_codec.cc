@@ -99,6 +99,12 @@ Condition decode_condition(Decoder& decoder, Version& if_version) {
   return static_cast<Condition>(condition);
 }
 
+Op op_of(const Load& load) {
+  if (load.is_fragment) return Op::kLoadFragment;
+  if (load.zeros != 0) return Op::kLoadAfterZeros;
+  return load.is_document ? Op::kLoadDocument : Op::kLoad;
+}
+
 void load_fields(auto& c, auto io) {
   io(c.key, nibbles(c.mode, c.type), c.is_last, c.piece, c.attempt, c.version, c.deadline, c.contents);
 }
@@ -173,13 +179,13 @@ void encode_command(Encoder& e, const Command& command) {
                  [&](const SetBits& c) { op(Op::kSetBits), append_fields(e.out(), c); },
                  [&](const CombineBits& c) { op(Op::kCombineBits), append_fields(e.out(), c); },
                  [&](const Restore& c) {
-                   op(Op::kRestore);
+                   op(c.is_document ? Op::kRestoreDocument : Op::kRestore);
                    FieldWriter writer(e.out());
                    writer(c.key, from_zero(c.type), c.contents, c.replace);
                    encode_expiry(e, c.expiry);
                  },
                  [&](const Load& c) {
-                   op(c.is_fragment ? Op::kLoadFragment : c.zeros != 0 ? Op::kLoadAfterZeros : Op::kLoad);
+                   op(op_of(c));
                    if (!c.is_fragment && c.zeros != 0) e.u32(c.zeros);
                    load_fields(c, FieldWriter(e.out()));
                  },
@@ -337,8 +343,10 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
       return decode_fields<SetBits>(d, command);
     case Op::kCombineBits:
       return decode_fields<CombineBits>(d, command);
-    case Op::kRestore: {
+    case Op::kRestore:
+    case Op::kRestoreDocument: {
       Restore& c = command.emplace<Restore>();
+      c.is_document = static_cast<Op>(op) == Op::kRestoreDocument;
       FieldReader reader(d);
       reader(c.key, from_zero(c.type), c.contents, c.replace);
       c.expiry = decode_expiry(d);
@@ -347,6 +355,9 @@ Status decode_command(Decoder& d, uint8_t op, Command& command) {
     case Op::kLoad:
     case Op::kLoadFragment:
       load_fields(command.emplace<Load>(Load{.is_fragment = static_cast<Op>(op) == Op::kLoadFragment}), FieldReader(d));
+      return {};
+    case Op::kLoadDocument:
+      load_fields(command.emplace<Load>(Load{.is_document = true}), FieldReader(d));
       return {};
     case Op::kLoadAfterZeros: {
       Load& c = command.emplace<Load>(Load{.zeros = d.u32()});

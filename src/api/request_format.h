@@ -55,6 +55,8 @@ enum class Op : uint8_t {
   kLink = 42,
   kLoadFragment = 43,
   kLoadAfterZeros = 44,
+  kRestoreDocument = 45,
+  kLoadDocument = 46,
 };
 
 }  // namespace flux::api::request_format

@@ -77,12 +77,14 @@ Status Loader::add_as(std::string_view key, api::KeyspaceRef keyspace, const eng
                        .type = record.type,
                        .version = mode_ == api::Load::Mode::kExact ? record.version : Version(),
                        .deadline = deadline,
-                       .contents = record.packed_string()};
+                       .contents = record.packed_string(),
+                       .is_document = record.is_document && target_.version() >= kVersion4};
   if (record.is_packed_string()) return gather(load, encoded_key);
   return add_pieces(load, encoded_key, [&](PieceVisitor take) {
-    return kv::export_pieces(
-        snapshot, encoded_key, record, portion(kPieceBytes, 1_KiB),
-        [&](std::string_view contents, bool is_last) { return take(record.type, contents, is_last); });
+    return kv::export_pieces(snapshot, encoded_key, record, portion(kPieceBytes, 1_KiB),
+                             [&](std::string_view contents, bool is_last) {
+                               return take(record.type, contents, is_last, record.is_document);
+                             });
   });
 }
 
@@ -123,7 +125,7 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
     std::optional<Status> gathered;
     Gaps gaps;
     bool is_first = true;
-    const auto send = [&](api::ValueType type, std::string_view contents, bool is_last) {
+    const auto send = [&](api::ValueType type, std::string_view contents, bool is_last, bool is_document) {
       load.type = type;
       const bool fits_log = load.key.size() + contents.size() + kLoadOverheadBytes <= api::kRequestBytesMax;
       const bool is_whole = std::exchange(is_first, false) && is_last;
@@ -138,6 +140,7 @@ Status Loader::add_pieces(api::Load load, std::string_view encoded_key, Pieces p
         load.is_fragment = !contents.empty();
         load.zeros = load.is_fragment ? 0 : zeros;
         load.is_last = is_last && !load.is_fragment;
+        load.is_document = is_document && load.is_last && load.zeros == 0 && target_.version() >= kVersion4;
         if (load.piece == 0 && (!load.is_last || load.zeros != 0)) load.attempt = target_.connection().entropy();
         if (load.piece == 0 && load.is_last) return gathered = gather(load, encoded_key), false;
         outcome = send_piece(load);

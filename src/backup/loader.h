@@ -30,7 +30,8 @@ class Loader {
   Status add_as(std::string_view key, api::KeyspaceRef keyspace, const engine::Snapshot& snapshot,
                 std::string_view encoded_key, const kv::Record& record);
   // Passes the value of a key to `take`, piece by piece, until that returns false. It may be called again.
-  using PieceVisitor = absl::FunctionRef<bool(api::ValueType type, std::string_view contents, bool is_last)>;
+  using PieceVisitor =
+      absl::FunctionRef<bool(api::ValueType type, std::string_view contents, bool is_last, bool is_document)>;
   using Pieces = absl::FunctionRef<Status(PieceVisitor take)>;
   // Adds a key from elsewhere. `place` is what loaded_through() will return for it.
   Status add(api::KeyspaceRef keyspace, std::string_view key, std::optional<WallMillis> deadline,

@@ -106,6 +106,9 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kTxnEffect, 8, 10, kVersion4},           // patches
     {Numbering::kControllerCommand, 56, 59, kVersion4},  // start, promote and remove a member, choose a leader
     {Numbering::kIndexFlag, 1, 1, kVersion4},            // takes large documents
+    {Numbering::kValueType, 7, 7, kVersion4},            // document, only in the flags of a record
+    {Numbering::kOperation, 45, 46, kVersion4},          // restore and load a document
+    {Numbering::kReadAspect, 25, 25, kVersion4},         // is a document
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

@@ -47,6 +47,13 @@ acl::Use use_of(const Command& command, Arguments arguments) {
   return use;
 }
 
+acl::Use use_in(std::string_view keyspace, const Command& command, Arguments arguments) {
+  acl::Use use = use_of(command, arguments);
+  use.database = command.name == "swapdb" ? arguments[2] : keyspace;
+  if (!command.selects) use.other_database = database_named_by(command, arguments);
+  return use;
+}
+
 bool may_select(const acl::User& user, std::string_view database) {
   static const acl::CommandId kSelect = acl::find_command("select");
   return keyspace_name(database) == api::kDefaultKeyspaceName ||

@@ -189,6 +189,8 @@ struct Command : Rules, Particulars {
 Audit audit_of(const Command& command);
 // The keys or channels of a request, for access rules. REQUIRES: the command takes the arguments.
 acl::Use use_of(const Command& command, Arguments arguments);
+// The same with its databases, for a check of rights. `keyspace` is the name of the selected one.
+acl::Use use_in(std::string_view keyspace, const Command& command, Arguments arguments);
 // The database that a SELECT, a MOVE or a COPY names.
 inline std::optional<std::string_view> database_named_by(const Command& command, Arguments arguments) {
   return command.database != nullptr && command.takes(arguments) ? command.database(arguments) : std::nullopt;

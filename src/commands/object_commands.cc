@@ -112,6 +112,8 @@ static void cmd_restore(Call& call, Arguments arguments) {
   if (!value) return refuse_restore(call, restore, kBadBody);
   restore.type = value->type;
   restore.contents = value->contents;
+  restore.is_document =
+      value->is_document && call.connection() != nullptr && call.connection()->check_version(kVersion4).ok();
   restore.expiry.millis = *ttl;
   if (*ttl == 0) restore.expiry = {};
   write_one(call, restore, [](Reply& reply, const api::WriteReply& answer, int64_t) {

@@ -5,7 +5,7 @@
 #include "index/terms.h"
 #include "types/byte_string.h"
 #include "types/hash.h"
-#include "types/json.h"
+#include "types/json_excerpts.h"
 
 namespace flux::index {
 namespace {
@@ -16,6 +16,8 @@ bool is_unique(const api::IndexDefinition& index, const Row::Term& term) {
   const size_t place = place_of(term.bytes);
   return place < index.schema.size() && index.schema[place].is_unique;
 }
+
+bool begins_like_container(std::string_view text) { return trim(text).starts_with('{') || trim(text).starts_with('['); }
 
 class RowMaker {
  public:
@@ -34,19 +36,31 @@ class RowMaker {
     return {};
   }
 
-  void add_json(std::string_view text) {
+  void add_json(types::String& string) {
+    if (json::Parts* const parts = string.document_parts()) {
+      for (size_t place = 0; place < index_.schema.size(); ++place) add_field(place, *parts);
+      return;
+    }
+    const std::string_view text = string.whole();
     read_bytes_ += text.size() * (1 + index_.schema.size());
-    const Result<std::string_view> document = json::check(text);
+    const Result<std::string_view> document = string.is_document() ? text : json::check(text);
     if (!document.ok()) return leave_unread(index_.has_unique_field() && json::is_too_deep(text));
-    for (size_t place = 0; place < index_.schema.size(); ++place) {
-      const Result<json::Path> path = json::Path::parse(index_.schema[place].path);
-      if (!path.ok()) continue;
-      const std::vector<std::string_view> values = json::select(*document, *path);
-      add_marks(place, values.empty() ? std::nullopt : std::optional(types::kNever));
-      for (const std::string_view value : values) {
-        for (const std::string_view each : value.front() == '[' ? json::children_of(value) : std::vector{value})
-          add_scalar(place, each);
-      }
+    for (size_t place = 0; place < index_.schema.size(); ++place) add_field(place, *document);
+  }
+
+  void add_field(size_t place, json::Parts& parts) {
+    add_values(place, [&](const json::Path& path, TakeValue take) { read_bytes_ += json::select(parts, path, take); });
+  }
+  void add_field(size_t place, std::string_view document) {
+    add_values(place, [&](const json::Path& path, TakeValue take) {
+      std::ranges::for_each(json::select(document, path), take);
+    });
+  }
+  // Adds the terms that another row has for a field.
+  void copy_field(size_t place, const Row& row) {
+    for (const Row::Term& term : row.terms) {
+      if (place_of(term.bytes) == place || term.bytes == mark_term(place, Mark::kMayBeMissing))
+        add_term(term.bytes, term.deadline);
     }
   }
 
@@ -62,7 +76,21 @@ class RowMaker {
   }
 
  private:
+  using TakeValue = absl::FunctionRef<void(std::string_view value)>;
+
   void spoil() { row_.is_bad = true; }
+
+  void add_values(size_t place, absl::FunctionRef<void(const json::Path&, TakeValue)> select) {
+    const Result<json::Path> path = json::Path::parse(index_.schema[place].path);
+    if (!path.ok()) return;
+    bool is_missing = true;
+    select(*path, [&](std::string_view value) {
+      is_missing = false;
+      if (value.front() != '[') return add_scalar(place, value);
+      for (const std::string_view each : json::children_of(value)) add_scalar(place, each);
+    });
+    if (is_missing) add_marks(place, std::nullopt);
+  }
 
   // `deadline`: that of the field; nothing if the key lacks it.
   void add_marks(size_t place, std::optional<WallMillis> deadline) {
@@ -113,6 +141,17 @@ class RowMaker {
   size_t read_bytes_ = 0;
 };
 
+size_t document_bytes_max(const api::IndexDefinition& index) {
+  return index.takes_large_documents ? api::kValueBytesMax : kDocumentBytesMax;
+}
+
+// An excerpt has other places than its document.
+bool names_place(const api::IndexField& field) {
+  const Result<json::Path> path = json::Path::parse(field.path);
+  return !path.ok() ||
+         std::ranges::any_of(path->steps, [](const auto& step) { return std::holds_alternative<int64_t>(step); });
+}
+
 }  // namespace
 
 bool Row::has(std::string_view term) const {
@@ -138,15 +177,46 @@ Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Stor
     FLUX_RETURN_IF_ERROR(maker.add_hash(types::Hash(context, encoded_key, &record)));
   } else {
     types::String string(context, encoded_key, &record);
-    const std::string beginning = string.read(0, 64);
-    const bool is_document = trim(beginning).starts_with('{') || trim(beginning).starts_with('[');
-    if (!is_document && context.ok()) return std::optional<Row>();
-    const size_t bytes_max = index.takes_large_documents ? api::kValueBytesMax : kDocumentBytesMax;
-    string.size() > bytes_max ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string.whole());
+    if (string.document_parts() == nullptr && !begins_like_container(string.read(0, 64)) && context.ok())
+      return std::optional<Row>();
+    string.size() > document_bytes_max(index) ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string);
   }
   FLUX_RETURN_IF_ERROR(context.failure);
   if (read_bytes != nullptr) *read_bytes += maker.read_bytes();
   return std::optional(std::move(maker).finish());
+}
+
+// A row does not count how often a value occurs. So a field that loses one in the excerpt must be read anew.
+std::optional<Row> row_after(const api::IndexDefinition& index, types::Store& store, const DocumentChange& change,
+                             const Row& old, size_t& read_bytes) {
+  if (std::max(types::size_of_string(change.old), types::size_of_string(change.record)) > document_bytes_max(index))
+    return std::nullopt;
+  types::Context context{.store = store, .now = {}};
+  json::Parts parts(context, change.encoded_key, change.record);
+  const std::optional<json::Excerpts> excerpts = json::excerpts_of(parts, change.edits);
+  if (!excerpts) return std::nullopt;
+  const auto part_of = [&](size_t place, std::string_view excerpt) {
+    RowMaker part(index, change.record);
+    part.add_field(place, excerpt);
+    read_bytes += excerpt.size();
+    return std::move(part).finish();
+  };
+  RowMaker maker(index, change.record);
+  for (size_t place = 0; place < index.schema.size(); ++place) {
+    const bool is_shown = !names_place(index.schema[place]);
+    const Row before = is_shown ? part_of(place, excerpts->before) : Row();
+    const Row after = is_shown ? part_of(place, excerpts->after) : Row();
+    const bool is_same = is_shown && before == after;
+    if (old.is_bad && !is_same) return std::nullopt;
+    const bool only_gains = is_shown && !after.is_bad && std::ranges::includes(after.terms, before.terms) &&
+                            !after.has(mark_term(place, Mark::kMayBeMissing)) &&
+                            !old.has(mark_term(place, Mark::kMayBeMissing));
+    if (is_same || only_gains) maker.copy_field(place, old);
+    if (!is_same) only_gains ? maker.copy_field(place, after) : maker.add_field(place, parts);
+  }
+  read_bytes += maker.read_bytes();
+  if (!context.ok()) return std::nullopt;
+  return old.is_bad ? old : std::move(maker).finish();
 }
 
 std::string id_bytes(api::IndexId id) {

@@ -48,6 +48,17 @@ inline bool has_type_of(const api::IndexDefinition& index, const types::Record& 
 Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Store& store, std::string_view encoded_key,
                                   const types::Record& record, size_t* read_bytes = nullptr);
 
+// A JSON command has changed the parts of a document. The store has them as they are right after it.
+struct DocumentChange {
+  std::string_view encoded_key;
+  const types::Record& old;
+  const types::Record& record;  // with the same deadline
+  std::string_view edits;
+};
+// Returns the same as row_of(), but reads mostly what has changed. Nothing if it cannot, or if a read fails.
+std::optional<Row> row_after(const api::IndexDefinition& index, types::Store& store, const DocumentChange& change,
+                             const Row& old, size_t& read_bytes);
+
 // A claim names one value of a unique field. Transactions lock it like a key, in all groups of the keyspace.
 //
 //   claim  FF | the id of the index (4, big endian) | term

@@ -333,7 +333,9 @@ Status Executor::apply_copy(const api::Copy& command, Version version, api::Comm
   const bool takes_parts =
       source_record.is_spread && command.remove_source && home_of(source_key) == home_of(destination_key);
   if (source_record.is_packed_string()) {
-    store(destination_key, version, source_record.deadline, value, destination.stored);
+    Record copy = source_record;
+    copy.version = version;
+    store(destination_key, copy, destination.stored);
   } else if (takes_parts) {
     Record renamed = source_record;
     renamed.version = version;
@@ -362,6 +364,8 @@ Status Executor::apply_restore(const api::Restore& command, Version version, api
   } else if (command.contents.size() > api::kValueBytesMax) {
     FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size(), state_.draft.limits().written_string_bytes));
     FLUX_RETURN_IF_ERROR(store_large_string(command.contents, version, deadline, now.stored));
+  } else if (command.is_document) {
+    FLUX_RETURN_IF_ERROR(store_document(command.contents, version, deadline, now.stored));
   } else {
     store(key_, version, deadline, command.contents, now.stored);
   }

@@ -92,6 +92,8 @@ Status Executor::apply_load(const api::Load& command, Version version, api::Comm
     return invalid_argument("a fragment of a value must have bytes, and another piece after it");
   if (command.zeros != 0 && command.type != api::ValueType::kString)
     return invalid_argument("only a string can be loaded with a gap");
+  if (command.is_document && (command.type != api::ValueType::kString || !command.is_last))
+    return invalid_argument("only the last piece of a string can make it a document");
   encode_key(command.key);
   if (command.piece != 0 || !command.is_last || command.zeros != 0) return load_piece(command, version, result);
   FLUX_TRY(const Current now, current(key_));
@@ -101,7 +103,12 @@ Status Executor::apply_load(const api::Load& command, Version version, api::Comm
     FLUX_RETURN_IF_ERROR(create_collection(key_, command.type, command.contents, stored, command.deadline));
   } else {
     FLUX_RETURN_IF_ERROR(check_string_size(command.contents.size()));
-    store(key_, is_exact ? command.version : version, command.deadline, command.contents, now.stored);
+    const Version stored = is_exact ? command.version : version;
+    if (command.is_document) {
+      FLUX_RETURN_IF_ERROR(store_document(command.contents, stored, command.deadline, now.stored));
+    } else {
+      store(key_, stored, command.deadline, command.contents, now.stored);
+    }
   }
   if (is_exact) raise_version_to(command.version);
   return tell(result, kStored);
@@ -166,12 +173,14 @@ Status Executor::load_piece(const api::Load& command, Version version, api::Comm
     string.write(string.size() + command.zeros, {});
   }
   value->import_piece(joined.empty() ? command.contents : joined);
+  if (command.is_document) static_cast<types::String&>(*value).try_as_document();
   FLUX_RETURN_IF_ERROR(context.failure);
   const std::optional<Record> built = value->finish();
   FLUX_RETURN_IF_ERROR(context.failure);
   if (!built) return invalid_argument("a collection needs an element");
   state_.entry.written_bytes += command.contents.size();
   if (!is_ours) FLUX_RETURN_IF_ERROR(discard());
+  if (is_ours && built->is_document && before.is_spread) state_.draft.erase_parts(key_, parts_prefix(key_, before));
   if (!joined.empty()) FLUX_RETURN_IF_ERROR(erase_fragments());
   if (!command.is_last) return stage(*built);
   state_.draft.erase_part(key_, place);

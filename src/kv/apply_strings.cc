@@ -55,6 +55,15 @@ Status Executor::store_large_string(std::string_view value, Version version, std
   return store_string(context, string, version, deadline, old);
 }
 
+Status Executor::store_document(std::string_view text, Version version, std::optional<WallMillis> deadline,
+                                const std::optional<Record>& old) {
+  types::Context context = new_context();
+  String string(context, key_, nullptr);
+  string.assign(std::string(text));
+  string.try_as_document();
+  return store_string(context, string, version, deadline, old);
+}
+
 Status Executor::apply_append(const api::Append& command, Version version, api::CommandResult& result) {
   return change_string(command.key, version, result, [&](String& string) -> Status {
     FLUX_RETURN_IF_ERROR(check_growth(string.size() + command.value.size()));

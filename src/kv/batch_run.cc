@@ -363,7 +363,11 @@ void BatchRun::on_change(Draft&, const Change& change) {
     append_record(effect.value, *change.record);
     if (!change.record->is_spread) stored_.emplace(effect.key, effects_.size());
     // A feed may read the parts of a string at its first change, to find the old value. Later ones must not be there.
-    if (!change.edits.empty() && change.record->is_string() && is_in_place(change) && change.old->version != version_) {
+    // It reads those of a document without edits, too, and they must fit their head.
+    const bool may_be_read = is_in_place(change)
+                                 ? (change.edits.empty() ? change.record->is_document : change.old->version != version_)
+                                 : change.record->is_document && change.record->is_spread;
+    if (change.record->is_string() && may_be_read) {
       const std::string prefix = parts_prefix(change.encoded_key, *change.record);
       put_parts_.erase(put_parts_.lower_bound(prefix), put_parts_.lower_bound(api::after_prefix(prefix)));
     }

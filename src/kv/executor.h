@@ -181,6 +181,9 @@ class Executor {
   // Replaces the value of key_ by a string that is too large for one record.
   Status store_large_string(std::string_view value, Version version, std::optional<WallMillis> deadline,
                             const std::optional<Record>& old);
+  // Replaces it by a document, or by a plain string if the text is no JSON.
+  Status store_document(std::string_view text, Version version, std::optional<WallMillis> deadline,
+                        const std::optional<Record>& old);
   // Lets the result return the string of key_.
   Status return_string(const Record& record, api::CommandResult& result);
 

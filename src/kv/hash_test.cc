@@ -288,7 +288,7 @@ TEST(CollectionFormat, parts_lie_on_the_same_side_of_a_bound_as_their_key) {
 }
 
 TEST(CollectionFormat, unknown_flags_are_unsupported) {
-  for (const char flags : {'\x0E', '\x40', '\x42', '\x22', '\x80'}) {
+  for (const char flags : {'\x4E', '\x40', '\x42', '\x22', '\x80'}) {
     EXPECT_EQ(read_record(flags + std::string(20, '\0')).status().code(), ErrorCode::kUnsupported);
   }
 }

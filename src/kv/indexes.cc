@@ -5,6 +5,8 @@
 #include "api/command_scope.h"
 #include "base/planted.h"
 #include "base/probe.h"
+#include "kv/string_history.h"
+#include "types/byte_string.h"
 
 namespace flux::kv {
 
@@ -100,14 +102,32 @@ void Indexes::remove(Draft& draft, api::IndexId id) {
 
 // --- Rows ------------------------------------------------------------------------------------------------------------
 
-void Indexes::on_change(Draft&, const Change& change) {
+void Indexes::on_change(Draft& draft, const Change& change) {
   const auto is_concerned = [&](const auto& each) {
     const api::IndexDefinition& index = each.second.definition;
     const auto has_type = [&](const Record* record) { return record != nullptr && index::has_type_of(index, *record); };
     return (has_type(change.record) || has_type(change.old)) && index.covers(change.encoded_key);
   };
   if (is_planted("index_keeps_deleted_keys") && change.record == nullptr) return;
-  if (std::ranges::any_of(states_, is_concerned)) changed_.emplace(change.encoded_key);
+  if (std::ranges::any_of(states_, is_concerned) && !follow(draft, change)) changed_.emplace(change.encoded_key);
+}
+
+// At later changes with one version, a transaction may have written the parts of still later ones.
+bool Indexes::follow(Draft& draft, const Change& change) {
+  if (!types::has_splices(change.edits) || !is_in_place(change) || !change.record->is_document) return false;
+  if (change.old->version == change.version || changed_.contains(change.encoded_key)) return false;
+  if (const auto costly = costly_.find(change.encoded_key); costly != costly_.end() && costly->second) return false;
+  for (const auto& [id, state] : states_) {
+    const api::IndexDefinition& index = state.definition;
+    if (!index.covers(change.encoded_key) || !index::has_type_of(index, *change.record)) continue;
+    const Result<std::optional<index::Row>> old = stored_row(draft, rows_prefix(id).append(change.encoded_key));
+    if (!old.ok() || !*old) return false;
+    const std::optional<index::Row> row = index::row_after(
+        index, draft, {change.encoded_key, *change.old, *change.record, change.edits}, **old, read_bytes_);
+    if (!row || !set_row(draft, id, change.encoded_key, row).ok()) return false;
+  }
+  FLUX_PROBE("an index follows the change of a large document");
+  return true;
 }
 
 void Indexes::on_clear(Draft&, std::string_view low, std::string_view high, Version) {

@@ -95,6 +95,8 @@ class Indexes final : public ChangeSink {
 
  private:
   void note_states_changed();
+  // Updates the rows of a large document from its edits. Returns false if they must be made anew instead.
+  bool follow(Draft& draft, const Change& change);
   Status update_rows(Draft& draft);
   Status erase_cleared(Draft& draft, const api::IndexDefinition& index);
 
@@ -104,7 +106,7 @@ class Indexes final : public ChangeSink {
   // The keys and ranges that the current request has changed and erased.
   std::set<std::string, std::less<>> changed_;
   std::vector<api::KeyRange> cleared_;
-  std::map<std::string, bool> costly_;  // keys of the current entry, and whether their rows are behind
+  std::map<std::string, bool, std::less<>> costly_;  // keys of the current entry, and whether their rows are behind
   size_t read_bytes_ = 0;
 };
 

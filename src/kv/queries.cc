@@ -183,6 +183,7 @@ Result<std::string> ask_any(types::Context& context, types::Value& value, const 
 Result<std::string> ask(types::Context& context, std::string_view encoded_key, const Record& record,
                         const api::Query& query) {
   if (query.aspect == Aspect::kMemory) return one_number(types::memory_of(encoded_key, record));
+  if (query.aspect == Aspect::kIsDocument) return one_number(record.is_document ? 1 : 0);
   const bool is_of_any =
       query.aspect == Aspect::kEncoding || query.aspect == Aspect::kPiece || query.aspect == Aspect::kContents;
   if (record.is_string()) {

@@ -354,6 +354,7 @@ void Reader::read_scan(const api::ScanRequest& request, api::KeyspaceRef keyspac
     if (!visible(*record, it->key(), wall, outcome)) continue;
     api::Item item = item_of(*record);
     item.key = outcome.copies.emplace_back(api::decoded_key(it->key()));
+    item.is_document = request.tells_documents && record->is_document;
     item.omitted_bytes = request.values ? types::omitted_bytes_of(*record) : 0;
     if (request.values && record->is_string() && item.omitted_bytes == 0) {
       std::string& copy = outcome.copies.emplace_back(record->packed_string());

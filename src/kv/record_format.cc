@@ -10,6 +10,7 @@ namespace {
 
 constexpr uint8_t kHasDeadline = 1;
 constexpr int kTypeShift = 1;
+constexpr int kDocumentType = 7;
 constexpr uint8_t kIsSpread = 16;
 constexpr uint8_t kHasFieldDeadlines = 64;
 
@@ -28,7 +29,8 @@ uint64_t read_u64_ordered(std::string_view eight_bytes) {
 void append_record(std::string& out, const Record& record) {
   const bool has_field_deadlines = record.first_field_deadline != types::kNever;
   std::array<char, 1 + 4 * sizeof(uint64_t)> header{};  // one append costs less than several
-  header[0] = static_cast<char>((record.deadline ? kHasDeadline : 0) | static_cast<int>(record.type) << kTypeShift |
+  const int type = record.is_document ? kDocumentType : static_cast<int>(record.type);
+  header[0] = static_cast<char>((record.deadline ? kHasDeadline : 0) | type << kTypeShift |
                                 (record.is_spread ? kIsSpread : 0) | (has_field_deadlines ? kHasFieldDeadlines : 0));
   size_t size = 1;
   const auto add = [&](uint64_t number) { put_fixed_at(&header[size], number), size += sizeof(number); };
@@ -45,7 +47,9 @@ Result<Record> read_record(std::string_view bytes) {
   record.version = Version(decoder.u64());
   if ((flags & kHasDeadline) != 0) record.deadline = WallMillis(decoder.u64());
   if (flags > kHasDeadline) {
-    record.type = static_cast<api::ValueType>((flags & ~(kIsSpread | kHasFieldDeadlines)) >> kTypeShift);
+    const int type = (flags & ~(kIsSpread | kHasFieldDeadlines)) >> kTypeShift;
+    record.is_document = type == kDocumentType;
+    if (!record.is_document) record.type = static_cast<api::ValueType>(type);
     record.is_spread = (flags & kIsSpread) != 0;
     const bool has_field_deadlines = (flags & kHasFieldDeadlines) != 0;
     const bool may_have_them = record.type == api::ValueType::kHash && record.is_spread;

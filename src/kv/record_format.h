@@ -4,9 +4,9 @@
 //   kData    key    an encoded key (api/keyspace.h)
 //            value  flags (1) | version (8) | deadline (8, if flags & 1) |
 //                   the first and the last deadline of the fields (8 each, if flags & 64) | the string, or a head
-//            flags  bit 0: deadline; 1 to 3: api::ValueType; 4: spread (types/record.h); 6: fields have deadlines.
-//                   Reserved: 5 for the version that created the key and a count of its changes, and 7 for another
-//                   byte of flags
+//            flags  bit 0: deadline; 1 to 3: api::ValueType, or 7 for a document; 4: spread (types/record.h);
+//                   6: fields have deadlines. Reserved: 5 for the version that created the key and a count of its
+//                   changes, and 7 for another byte of flags
 //   kExpiry  key    deadline (8, big endian) | encoded key          value  empty
 //   kMeta    "applied"      index (8) | term (8) | last version (8)
 //            "system/" name a value of the group itself, such as its membership

@@ -8,6 +8,7 @@
 #include "api/limits.h"
 #include "base/probe.h"
 #include "kv/draft.h"
+#include "kv/spliced_text.h"
 #include "types/byte_string.h"
 
 namespace flux::kv {
@@ -199,15 +200,28 @@ Status StringHistory::append_filled(engine::Engine& engine, api::Change change, 
   const uint64_t size = std::exchange(change.omitted_bytes, 0);
   change.value = {};
   if (!wants_value && !undoes) return append_fields(out, change), Status();
-  std::string value, old;
+  std::string value, last_edits;
+  std::optional<SplicedText> document;
   auto it = engine.iterate(Family::kChanges, step_key(place.chain, 0), step_key(place.chain, place.step + 1));
   for (uint64_t step = 0; step <= place.step; ++step, it->next()) {
     if (!it->valid()) return it->status().ok() ? malformed() : it->status();
-    if (step == 0) value = it->value();
-    if (step > 0 && !types::redo_edits(it->value(), value)) return malformed();
-    if (step < place.step || !undoes) continue;
-    old = value;
-    if (!types::undo_edits(it->value(), old)) return malformed();
+    if (step == place.step) last_edits = it->value();
+    if (step == 0) {
+      value = it->value();
+    } else if (types::has_splices(it->value())) {
+      if (!document) document.emplace(std::exchange(value, {}));
+      // The base has the first splices already, and unlike other edits they cannot be repeated.
+      if (step > 1 && !document->redo(it->value())) return malformed();
+    } else if (!types::redo_edits(it->value(), value)) {
+      return malformed();
+    }
+  }
+  if (document) value = document->join();
+  std::string old;
+  if (undoes) {
+    if (document && !document->undo(last_edits)) return malformed();
+    old = document ? document->join() : value;
+    if (!document && !types::undo_edits(last_edits, old)) return malformed();
     old.resize(*place.old_size);
     change.old_value = old;
   }

@@ -75,7 +75,7 @@ TEST_F(Versions, key_feeds_and_repaired_clocks_need_version_2) {
 TEST_F(Versions, a_request_that_cannot_be_decoded_is_not_proposed_and_stops_the_replica) {
   const auto change = [](const std::string& bytes) { return encoded_request(api::ShardChange{bytes}); };
   const std::string of_unknown_type =
-      "\x0e"
+      "\x20"
       "12345678";
   const std::string hash_without_head =
       "\x02"

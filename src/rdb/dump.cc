@@ -13,8 +13,6 @@ namespace {
 // Deleted entries of a stream add no contents, so the limit on contents alone does not bound the work.
 constexpr uint64_t kDumpExpansionMax = api::kLargeRequestBytesMax;
 
-constexpr std::string_view kOwnRecordsMark = "FLUX";
-
 // Returns the end of the contents of a stream, from the first record on that needs cluster version 3.
 std::string_view own_records_of(std::string_view contents) {
   for (Decoder in(contents); in.remaining() > 0;) {
@@ -49,10 +47,10 @@ bool repeats_member(const DumpedValue& value) {
 
 }  // namespace
 
-Result<std::string> write_dump(api::ValueType type, std::string_view contents) {
+Result<std::string> write_dump(api::ValueType type, std::string_view contents, bool is_document) {
   std::string payload;
   const auto one_piece = [&](PieceVisitor visit) { return visit({.type = type, .contents = contents}), Status(); };
-  FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, {type, one_piece}, Dialect::kRedis));
+  FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, {type, one_piece, is_document}, Dialect::kRedis));
   const std::string_view own = type == api::ValueType::kStream ? own_records_of(contents) : std::string_view();
   if (!own.empty()) payload.append(kOwnRecordsMark).append(own);
   append_dump_footer(payload, payload.front() == kHashWithDeadlines ? kVersionOfRedis74 : kVersionOfRedis70);
@@ -97,7 +95,7 @@ std::optional<DumpedValue> read_dump_body(std::string_view body) {
   std::optional<DumpedValue> value;
   const auto take = [&](const Piece& piece) {
     if (!piece.is_last || piece.contents.size() > api::kWholeStringBytesMax) return false;
-    value = {.type = piece.type, .contents = std::string(piece.contents)};
+    value = {.type = piece.type, .contents = std::string(piece.contents), .is_document = piece.is_document};
     return true;
   };
   PieceMaker pieces({.bytes = api::kWholeStringBytesMax + 1}, take);

@@ -16,14 +16,17 @@
 
 namespace flux::rdb {
 
+inline constexpr std::string_view kOwnRecordsMark = "FLUX";
+
 struct DumpedValue {
   api::ValueType type = api::ValueType::kString;
   std::string contents;  // as in api::Aspect::kContents
+  bool is_document = false;
   bool operator==(const DumpedValue&) const = default;
 };
 
 // The payload has the oldest version of Redis that has the value.
-Result<std::string> write_dump(api::ValueType type, std::string_view contents);
+Result<std::string> write_dump(api::ValueType type, std::string_view contents, bool is_document = false);
 // Makes a body a payload.
 void append_dump_footer(std::string& body, uint16_t version = kVersionOfRedis70);
 // Returns the body of a payload, or nothing if its version or checksum is wrong.

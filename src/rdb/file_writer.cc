@@ -8,9 +8,9 @@
 namespace flux::rdb {
 
 FileWriter::FileWriter(Dialect dialect, Sink sink) : dialect_(dialect), sink_(std::move(sink)) {
-  buffer_ = dialect == Dialect::kValkey
-                ? fmt::format("VALKEY{:03}", kVersionOfValkey9)
-                : fmt::format("REDIS{:04}", dialect == Dialect::kRedis ? kVersionOfRedis74 : kVersionOfRedis70);
+  constexpr uint16_t kVersions[] = {kVersionOfRedis70, kVersionOfRedis74, kVersionOfValkey9, kVersionOfRedis86};
+  const uint16_t version = kVersions[static_cast<size_t>(dialect)];
+  buffer_ = dialect == Dialect::kValkey ? fmt::format("VALKEY{:03}", version) : fmt::format("REDIS{:04}", version);
 }
 
 void FileWriter::add_library(std::string_view code) {

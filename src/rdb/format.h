@@ -14,6 +14,7 @@ enum class Family : uint8_t { kRedis, kValkey };
 inline constexpr uint16_t kVersionOfChecksums = 5;
 inline constexpr uint16_t kVersionOfRedis70 = 10;
 inline constexpr uint16_t kVersionOfRedis74 = 12;  // it has added deadlines of fields
+inline constexpr uint16_t kVersionOfRedis86 = 13;  // it has added the producers of streams
 inline constexpr uint16_t kRedisVersionMax = 14;   // Redis 8.8
 inline constexpr uint16_t kVersionOfValkey9 = 80;
 

@@ -28,12 +28,13 @@ void PieceMaker::finish() {
   if (elements_ > 0) pass(true);
 }
 
-void PieceMaker::pass_string(std::string_view text) {
+void PieceMaker::pass_string(std::string_view text, bool is_document) {
   element_bytes_max_ = text.size();
   do {
     const std::string_view piece = text.substr(0, limits_.bytes);
     text.remove_prefix(piece.size());
-    is_stopped_ = !visit_({.type = api::ValueType::kString, .contents = piece, .is_last = text.empty()});
+    is_stopped_ = !visit_(
+        {.type = api::ValueType::kString, .contents = piece, .is_last = text.empty(), .is_document = is_document});
   } while (!text.empty() && !is_stopped_);
 }
 

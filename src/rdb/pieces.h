@@ -15,6 +15,7 @@ struct Piece {
   api::ValueType type = api::ValueType::kString;
   std::string_view contents;  // valid only during the call
   bool is_last = true;
+  bool is_document = false;  // of a string: it was a value of the module for JSON
 };
 // Returns whether to go on.
 using PieceVisitor = absl::FunctionRef<bool(const Piece&)>;
@@ -38,7 +39,7 @@ class PieceMaker {
   // Passes on the last piece of a collection, unless it has no element.
   void finish();
   // Passes on all pieces of a string.
-  void pass_string(std::string_view text);
+  void pass_string(std::string_view text, bool is_document = false);
 
   bool is_stopped() const { return is_stopped_; }
   // The bytes of the largest element or value, and of the longest name of a field.

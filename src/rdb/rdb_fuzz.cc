@@ -14,9 +14,9 @@ void restore_and_dump(std::string_view bytes) {
   const std::optional<DumpedValue> value = read_dump_body(bytes);
   if (!value || value->contents.size() > 100'000) return;
   // Deadlines beyond the range of Redis are lowered, so only the second payload stays the same.
-  const std::string payload = write_dump(value->type, value->contents).value();
+  const std::string payload = write_dump(value->type, value->contents, value->is_document).value();
   const std::optional<DumpedValue> again = read_dump_body(body_of_dump(payload).value());
-  FLUX_CHECK(again && write_dump(again->type, again->contents).value() == payload);
+  FLUX_CHECK(again && write_dump(again->type, again->contents, again->is_document).value() == payload);
   FLUX_CHECK(value->type == api::ValueType::kHash || again == value);
 }
 

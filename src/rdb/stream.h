@@ -12,8 +12,10 @@
 // * since Redis 7.0; ** since Redis 7.2
 //
 // Redis 8.8 ends a group with the raw ids that XNACK has released; the writer gives those to a consumer without a name.
-// Since Redis 8.6 a stream ends with two settings, the producers of IDMP, and two counters. The reader skips these, and
-// the time when a consumer was active.
+// The reader skips the time when a consumer was active. Since Redis 8.6, a stream ends with its producers of IDMP:
+//
+//   seconds | most names | count | producers | entries added | calls that were repeated
+//   producer  name | count | for each, from the oldest: name | id
 #pragma once
 
 #include "rdb/encoding.h"
@@ -27,8 +29,8 @@ inline constexpr uint64_t kEntryIsDeleted = 1;
 inline constexpr uint64_t kEntrySharesNames = 2;
 inline constexpr uint64_t kEntriesReadUnknown = UINT64_MAX;
 
-// Both keep the pending entries in memory. The writer has the layout of Redis 7.0.
-Loss read_stream(Input& in, uint8_t type, PieceMaker& pieces);
-Status write_stream(const Output& out, const Value& value);
+// Both keep the pending entries in memory. The layout of the writer is kStream2 or kStream4.
+void read_stream(Input& in, uint8_t type, PieceMaker& pieces);
+Status write_stream(const Output& out, const Value& value, Type layout);
 
 }  // namespace flux::rdb

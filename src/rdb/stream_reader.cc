@@ -29,11 +29,8 @@ class StreamReader {
     for (uint64_t left = in_.length(); left > 0; --left) {
       if (!read_group()) return false;
     }
-    if (type_ >= kStream4) skip_producers();
-    return add_groups();
+    return add_groups() && (type_ < kStream4 || read_producers());
   }
-
-  Loss loss() const { return {.what = has_producers_ ? "a stream with the producers of IDMP" : ""}; }
 
  private:
   struct Delivery {
@@ -170,17 +167,25 @@ class StreamReader {
     return in_.ok();
   }
 
-  void skip_producers() {
-    in_.length(), in_.length();
+  // The counters come last, and must be passed on first.
+  bool read_producers() {
+    types::StreamProducing state{.seconds = in_.length(), .names_max = in_.length()};
+    std::map<std::pair<std::string, std::string>, types::StreamId> names;
     for (uint64_t producers = in_.length(); producers > 0 && in_.ok(); --producers) {
-      in_.skip_string();
+      const std::string producer(in_.string(buffer_));
       for (uint64_t left = in_.length(); left > 0 && in_.ok(); --left) {
-        has_producers_ = true;
-        in_.skip_string();
-        read_id(in_);
+        std::string name(in_.string(buffer_));
+        if (producer.empty() || !names.try_emplace({producer, std::move(name)}, read_id(in_)).second) return false;
       }
     }
-    in_.length(), in_.length();
+    state.added = in_.length();
+    state.repeated = in_.length();
+    if (!in_.ok() || !state.is_valid()) return false;
+    // Every stream of Redis has the settings.
+    if (names.empty() && write_fields(state) == write_fields(types::StreamProducing())) return true;
+    return add(state) && std::ranges::all_of(names, [this](const auto& each) {
+             return add(types::StreamProduced{each.first.first, each.first.second, each.second});
+           });
   }
 
   // Groups and consumers come in the order of their names, so that equal streams have equal contents.
@@ -211,15 +216,12 @@ class StreamReader {
   types::StreamId last_entry_;
   types::StreamId last_id_;
   uint64_t entries_ = 0;
-  bool has_producers_ = false;
 };
 
 }  // namespace
 
-Loss read_stream(Input& in, uint8_t type, PieceMaker& pieces) {
-  StreamReader reader(in, type, pieces);
-  if (!reader.read()) in.fail();
-  return reader.loss();
+void read_stream(Input& in, uint8_t type, PieceMaker& pieces) {
+  if (!StreamReader(in, type, pieces).read()) in.fail();
 }
 
 }  // namespace flux::rdb

@@ -44,7 +44,7 @@ class NodeCounter {
 
 class StreamWriter {
  public:
-  explicit StreamWriter(const Output& out) : out_(out.bytes), drain_(out.drain) {}
+  StreamWriter(const Output& out, Type layout) : out_(out.bytes), drain_(out.drain), layout_(layout) {}
 
   Status operator()(const types::StreamEntry& entry) {
     if (counter_.add(entry)) FLUX_RETURN_IF_ERROR(write_node());
@@ -60,7 +60,8 @@ class StreamWriter {
     return {};
   }
   Status operator()(const types::StreamConsumer& consumer) {
-    groups_[std::string(consumer.group)].consumers[std::string(consumer.name)].seen = consumer.seen;
+    Consumer& kept = groups_[std::string(consumer.group)].consumers[std::string(consumer.name)];
+    kept.seen = kept.active = consumer.seen;
     return {};
   }
   Status operator()(const types::StreamPending& pending) {
@@ -69,10 +70,19 @@ class StreamWriter {
     group.consumers[std::string(pending.consumer)].pending.push_back(pending.id);
     return {};
   }
-  // The layout of Redis 7.0 has no place for these.
-  Status operator()(const types::StreamActivity&) { return {}; }
-  Status operator()(const types::StreamProducing&) { return {}; }
-  Status operator()(const types::StreamProduced&) { return {}; }
+  Status operator()(const types::StreamActivity& activity) {
+    groups_[std::string(activity.group)].consumers[std::string(activity.consumer)].active =
+        activity.active.value_or(WallMillis(UINT64_MAX));
+    return {};
+  }
+  Status operator()(const types::StreamProducing& state) {
+    producing_ = state;
+    return {};
+  }
+  Status operator()(const types::StreamProduced& produced) {
+    if (layout_ == kStream4) producers_[std::string(produced.producer)].emplace(produced.id, produced.name);
+    return {};
+  }
 
   Status finish() {
     FLUX_RETURN_IF_ERROR(write_node());
@@ -83,6 +93,7 @@ class StreamWriter {
     write_length(out_, counters_.added);
     write_length(out_, groups_.size());
     for (const auto& [name, group] : groups_) write_group(name, group), drain_();
+    if (layout_ == kStream4) write_producers();
     return {};
   }
 
@@ -98,6 +109,7 @@ class StreamWriter {
   };
   struct Consumer {
     WallMillis seen;
+    WallMillis active;
     std::vector<types::StreamId> pending;
   };
   struct Group {
@@ -153,19 +165,40 @@ class StreamWriter {
     for (const auto& [consumer_name, consumer] : group.consumers) {
       write_string(out_, consumer_name);
       out_.u64(consumer.seen.value());
+      if (layout_ == kStream4) out_.u64(consumer.active.value());
       write_length(out_, consumer.pending.size());
       for (const types::StreamId id : consumer.pending) write_raw_id(out_, id);
     }
   }
 
+  void write_producers() {
+    write_length(out_, producing_.seconds);
+    write_length(out_, producing_.names_max);
+    write_length(out_, producers_.size());
+    for (const auto& [producer, names] : producers_) {
+      write_string(out_, producer);
+      write_length(out_, names.size());
+      for (const auto& [id, name] : names) {
+        write_string(out_, name);
+        write_id(out_, id);
+      }
+      drain_();
+    }
+    write_length(out_, producing_.added);
+    write_length(out_, producing_.repeated);
+  }
+
   Encoder out_;
   const absl::FunctionRef<void()> drain_;
+  const Type layout_;
   NodeCounter counter_;
   std::vector<Entry> node_;  // it is not written yet
   uint64_t entries_ = 0;
   types::StreamId first_id_;
   types::StreamCounters counters_;
   std::map<std::string, Group> groups_;
+  types::StreamProducing producing_;
+  std::map<std::string, std::multimap<types::StreamId, std::string>> producers_;  // the names of each
 };
 
 Status for_each_record(const Value& value, absl::FunctionRef<Status(const types::StreamRecord&)> visit) {
@@ -180,7 +213,7 @@ Status for_each_record(const Value& value, absl::FunctionRef<Status(const types:
 
 }  // namespace
 
-Status write_stream(const Output& out, const Value& value) {
+Status write_stream(const Output& out, const Value& value, Type layout) {
   NodeCounter counter;
   FLUX_RETURN_IF_ERROR(for_each_record(value, [&](const types::StreamRecord& record) {
     if (const auto* const entry = std::get_if<types::StreamEntry>(&record)) counter.add(*entry);
@@ -188,7 +221,7 @@ Status write_stream(const Output& out, const Value& value) {
   }));
   Encoder encoder(out.bytes);
   write_length(encoder, counter.nodes());
-  StreamWriter writer(out);
+  StreamWriter writer(out, layout);
   FLUX_RETURN_IF_ERROR(
       for_each_record(value, [&](const types::StreamRecord& record) { return std::visit(writer, record); }));
   return writer.finish();

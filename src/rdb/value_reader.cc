@@ -86,7 +86,8 @@ class ValueReader {
       case kArray:
         return skip_array();
       default:
-        return read_stream(in_, type, pieces_);
+        read_stream(in_, type, pieces_);
+        return {};
     }
     return {};
   }
@@ -190,7 +191,7 @@ class ValueReader {
     if (in_.length() != kStringField) return in_.fail();
     const std::string_view text = in_.string(name_);
     if (in_.length() != kEndOfFields || !in_.ok()) return in_.fail();
-    pieces_.pass_string(text);
+    pieces_.pass_string(text, true);
   }
 
   Loss skip_array() {

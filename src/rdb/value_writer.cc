@@ -38,7 +38,7 @@ Result<Type> type_for(api::ValueType type, const Extent& extent, Dialect dialect
   constexpr Type kPlainTypes[] = {kString, kHash, kList, kSet, kSortedSet};
   if (extent.first_deadline == kNoDeadline) return kPlainTypes[static_cast<size_t>(type)];
   if (dialect == Dialect::kCommon) return Status(ErrorCode::kUnsupported, "fields of the hash have deadlines");
-  return dialect == Dialect::kRedis ? kHashWithDeadlines : kValkeyHashWithDeadlines;
+  return dialect == Dialect::kValkey ? kValkeyHashWithDeadlines : kHashWithDeadlines;
 }
 
 Status write_fields_of(Encoder& out, Type type, std::string_view contents, uint64_t first_deadline) {
@@ -72,7 +72,11 @@ Status write_value(const Output& out, std::optional<std::string_view> key, const
     encoder.u8(type);
     if (key) write_string(encoder, *key);
   };
-  if (value.type == api::ValueType::kStream) return begin(kStream2), write_stream(out, value);
+  if (value.type == api::ValueType::kStream) {
+    const Type layout = dialect == Dialect::kRedis86 ? kStream4 : kStream2;
+    begin(layout);
+    return write_stream(out, value, layout);
+  }
   Extent extent;
   FLUX_RETURN_IF_ERROR(
       for_each_contents(value, [&](std::string_view contents) { return measure(value.type, contents, extent); }));

@@ -8,11 +8,13 @@
 
 namespace flux::rdb {
 
-// The servers that must be able to load a value. They differ only for a hash whose fields have deadlines.
+// The servers that must be able to load a value. They differ only for a hash whose fields have deadlines, and for a
+// stream with producers.
 enum class Dialect : uint8_t {
-  kCommon,  // Redis 7.0 and later, and Valkey
-  kRedis,   // Redis 7.4 and later
-  kValkey,  // Valkey 9 and later
+  kCommon,   // Redis 7.0 and later, and Valkey
+  kRedis,    // Redis 7.4 and later
+  kValkey,   // Valkey 9 and later
+  kRedis86,  // Redis 8.6 and later. Only this one has a place for producers
 };
 
 // Appends the type, the key if there is one, and the value. kUnsupported, with nothing appended: the value needs

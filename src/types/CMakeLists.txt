@@ -2,8 +2,8 @@ flux_library(types
   SOURCES answer.cc args.cc buckets.cc byte_string.cc call.cc geohash.cc hash.cc hyperloglog.cc keys.cc kinds.cc list.cc
     numbers.cc open_collections.cc page.cc pages.cc record.cc set.cc sorted_set.cc stream.cc stream_groups.cc stream_id.cc stream_producers.cc table.cc tree.cc
     trigonometry.cc value.cc xxh3.cc
-    json.cc json_answers.cc json_document.cc json_find.cc json_key.cc json_number.cc json_path.cc json_regex.cc
-    json_scanner.cc
+    json.cc json_answers.cc json_document.cc json_excerpts.cc json_find.cc json_key.cc json_number.cc json_outline.cc json_parts.cc
+    json_path.cc json_regex.cc json_saving.cc json_scanner.cc json_select.cc
     counter_commands.cc geo_commands.cc hash_commands.cc hyperloglog_commands.cc list_commands.cc set_commands.cc sort_commands.cc
     sorted_set_algebra.cc sorted_set_commands.cc stream_commands.cc stream_group_commands.cc stream_info_commands.cc
     stream_read_commands.cc string_commands.cc

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "types/json_parts.h"
 
 namespace flux::types {
 namespace {
@@ -12,6 +13,9 @@ namespace {
 constexpr char kStringPartTag = 's';
 // Redis calls strings up to this size "embstr".
 constexpr size_t kEmbeddedBytesMax = 44;
+// A document is spread above the first size, and packed again at the second.
+constexpr size_t kPackedDocumentBytesMax = 2 * json::kLeafBytes;
+constexpr size_t kShrunkDocumentBytes = json::kLeafBytes;
 
 Status check_readable(uint64_t size, const api::SizeLimits& limits) {
   if (size <= limits.read_string_bytes) return {};
@@ -42,6 +46,24 @@ bool overwrite_all(std::string& bytes, std::string_view edits, api::HashEdit::Ki
 
 }  // namespace
 
+bool has_splices(std::string_view edits) {
+  return edits.starts_with(static_cast<char>(api::HashEdit::Kind::kDeleteRange));
+}
+
+std::optional<std::vector<Splice>> read_splices(std::string_view edits) {
+  using enum api::HashEdit::Kind;
+  const api::HashChange change = api::read_hash_change(edits);
+  if (change.is_unlisted || change.edits.size() % 2 != 0) return std::nullopt;
+  std::vector<Splice> splices;
+  for (size_t i = 0; i < change.edits.size(); i += 2) {
+    const api::HashEdit &removal = change.edits[i], &addition = change.edits[i + 1];
+    const int64_t offset = parse_integer(removal.name).value_or(-1);
+    if (removal.kind != kDeleteRange || addition.kind != kInsert || offset < 0) return std::nullopt;
+    splices.push_back({static_cast<size_t>(offset), std::string(removal.value), std::string(addition.value)});
+  }
+  return splices;
+}
+
 bool redo_edits(std::string_view edits, std::string& bytes) {
   return overwrite_all(bytes, edits, api::HashEdit::Kind::kSet, false);
 }
@@ -66,6 +88,13 @@ String::String(Context& context, std::string_view encoded_key, const Record* rec
   if (!record->is_spread) {
     packed_ = record->value;
     size_ = packed_.size();
+    is_document_ = record->is_document && size_ > 0;  // a transaction leaves out the values that it replaces
+    return;
+  }
+  if (record->is_document) {
+    is_spread_ = is_document_ = true;
+    document_parts_ = std::make_unique<json::Parts>(context, encoded_key, *record);
+    size_ = document_parts_->root().bytes;
     return;
   }
   const CollectionHead head = context.take(read_head(*record));
@@ -74,6 +103,8 @@ String::String(Context& context, std::string_view encoded_key, const Record* rec
   stored_bytes_ = head.bytes;
   generation_ = head.body;
 }
+
+String::~String() = default;
 
 void String::detach() {
   if (packed_.data() != own_.data()) packed_ = own_.assign(packed_);
@@ -101,6 +132,7 @@ std::string String::read(uint64_t offset, uint64_t count) const {
 
 void String::visit(uint64_t first, uint64_t end, Visitor take) const {
   if (!is_spread_) return void(take(0, packed_));
+  if (document_parts_ != nullptr) return void(document_parts_->visit(document_parts_->root(), first, end, take));
   uint64_t next = first / kPartBytes;
   const uint64_t last = (std::min(end, size_) + kPartBytes - 1) / kPartBytes;
   for (auto part = changed_.lower_bound(next); part != changed_.end() && part->first < last; ++part) {
@@ -135,6 +167,8 @@ void String::write(uint64_t offset, std::string_view bytes) {
   if (offset > api::kStringBytesMax || offset + bytes.size() > api::kStringBytesMax) {
     return context().fail({ErrorCode::kTooLarge, "string exceeds maximum allowed size (proto-max-bulk-len)"});
   }
+  if (document_parts_ != nullptr) assign(read(0, size_));
+  is_document_ = false;
   // No edits are listed for the larger string, so its old parts must stay as they are.
   if (lists_edits() && offset + bytes.size() > api::kValueBytesMax) assign(read(0, size_));
   if (lists_edits() && is_heard()) {
@@ -191,6 +225,47 @@ void String::assign(std::string bytes) {
   generation_.clear();
   stored_bytes_ = 0;
   changed_.clear();
+  is_document_ = false;
+  document_parts_.reset();
+}
+
+void String::assign_document(std::string text) {
+  assign(std::move(text));
+  is_document_ = context().store.cluster_version() >= kVersion4;
+}
+
+void String::try_as_document() {
+  if (size_ > api::kValueBytesMax || context().store.cluster_version() < kVersion4) return;
+  std::string text = read(0, size_);
+  context().count(size_ / WorkMeter::kStepBytes);
+  const Result<std::string_view> value = json::check(text);
+  if (value.ok() && value->size() == size_) assign_document(std::move(text));
+}
+
+void String::note_splices(std::span<const Splice> splices) {
+  size_ = document_parts_->root().bytes;
+  list_edits();
+  const Splice none;  // without any edit, a feed would take them for unknown
+  for (const Splice& splice : splices.empty() ? std::span(&none, 1) : splices) {
+    note(api::HashEdit::Kind::kDeleteRange, std::to_string(splice.offset), splice.removed);
+    note(api::HashEdit::Kind::kInsert, std::to_string(splice.offset), splice.added);
+  }
+}
+
+std::optional<Record> String::finish_document() {
+  if (document_parts_ != nullptr && (size_ <= kShrunkDocumentBytes || edits() == api::unlisted_edits())) {
+    assign(read(0, size_));
+    is_document_ = true;
+  }
+  if (document_parts_ == nullptr && size_ > kPackedDocumentBytesMax && has_room_for_parts(key_)) {
+    const json::Outline outline = json::outline_value(packed_, context());
+    if (!outline.below.empty()) document_parts_ = std::make_unique<json::Parts>(context(), key_, outline);
+  }
+  if (document_parts_ == nullptr) return Record{.value = packed_, .is_document = true};
+  packed_ = {};
+  own_ = std::string();
+  document_parts_->finish(own_);
+  return Record{.value = own_, .is_spread = true, .is_document = true};
 }
 
 std::string_view String::encoding() const {
@@ -204,6 +279,7 @@ std::string String::export_piece(std::string_view cursor, size_t bytes, std::str
 }
 
 std::optional<Record> String::finish() {
+  if (is_document_) return finish_document();
   if (lists_edits() && edits().empty()) write(0, {});  // without any, a feed would take them for unknown
   const bool has_lost_edits = lists_edits() && edits() == api::unlisted_edits();
   if (is_spread_ && (size_ <= context().packed_string_bytes_max || has_lost_edits)) assign(read(0, size_));

@@ -62,7 +62,7 @@ void write_levels(json::Document& document, json::Node& node, size_t levels_left
   }
   if (levels_left == 0)
     return budget.fail(invalid_argument(fmt::format("JSON.RESP returns {} levels; use JSON.GET", kJsonRespDepthMax)));
-  const std::span<json::Node> children = document.children(node);
+  const auto children = document.children(node);
   const bool is_object = kind == json::Kind::kObject;
   answer.array(1 + children.size() * (is_object ? 2 : 1));
   answer.text(AnswerKind::kStatus, is_object ? "{" : "[");

@@ -1,5 +1,7 @@
-// The commands of RedisJSON in cluster version 2, which store and read whole documents. A call with other words goes
+// The commands of RedisJSON in cluster version 2, which store and delete whole documents, and read by
+// simple paths. A call with other words goes
 // to the newer row of its name.
+#include "base/values.h"
 #include "types/byte_string.h"
 #include "types/json.h"
 #include "types/json_key.h"
@@ -7,14 +9,13 @@
 namespace flux::types {
 namespace {
 
-// Nothing if the key does not exist.
-std::optional<std::string_view> document_of(Keys& keys) {
+// Fails if the key has no JSON.
+bool has_document(Keys& keys) {
   String& string = keys.open<String>(0);
-  if (!string.exists()) return std::nullopt;
+  if (!string.exists() || string.is_document()) return string.exists();
   keys.count(string.size() / WorkMeter::kStepBytes);
-  const Result<std::string_view> document = json::check(string.whole());
-  if (!document.ok()) keys.check(api::wrong_type());
-  return document.ok() ? std::optional(*document) : std::nullopt;
+  if (!json::check(string.whole()).ok()) keys.check(api::wrong_type());
+  return keys.ok();
 }
 
 void take_root(Args& args) {
@@ -38,11 +39,12 @@ struct JsonSet {
   }
   void run(Keys& keys, Answer& answer) const {
     keys.check(check_string_size(document.size()));
-    const bool exists = document_of(keys).has_value();
+    const bool exists = has_document(keys);
     if (!keys.ok() || (exists ? must_be_new : must_exist)) return answer.null();
     const std::optional<WallMillis> kept = keys.deadline(0);
     String& string = keys.create<String>(0);
     string.assign(document);
+    string.try_as_document();  // a client of the wire protocol can send any bytes
     keys.set_deadline(string, kept);
     keys.save(string, "json.set");
     answer.ok();
@@ -64,13 +66,22 @@ struct JsonGet {
   }
   void run(Keys& keys, Answer& answer) const {
     const json::Path steps = keys.take(json::Path::parse(path));
-    const std::optional<std::string_view> document = document_of(keys);
-    if (!document) return answer.null();
-    const std::vector<std::string_view> values = json::select(*document, steps);
-    if (steps.is_legacy) return values.empty() ? keys.fail("the path does not exist") : answer.string(values.front());
-    std::string array = "[";
-    for (const std::string_view value : values) array.append(array.size() > 1 ? "," : "").append(value);
-    answer.string(array + "]");
+    if (!has_document(keys)) return answer.null();
+    std::string text = steps.is_legacy ? "" : "[";
+    size_t count = 0;
+    const auto add = [&](std::string_view value) {
+      if (count == 0 || !steps.is_legacy) text.append(count++ > 0 ? "," : "").append(value);
+    };
+    String& string = keys.open<String>(0);
+    if (string.document_parts() != nullptr) {
+      json::select(*string.document_parts(), steps, add);
+    } else {
+      keys.count(string.size() / WorkMeter::kStepBytes);
+      const std::string_view whole = string.whole();
+      if (keys.ok()) std::ranges::for_each(json::select(trimmed(whole), steps), add);
+    }
+    if (steps.is_legacy && count == 0) return keys.fail("the path does not exist");
+    answer.string(text.append(steps.is_legacy ? "" : "]"));
   }
 };
 
@@ -81,8 +92,8 @@ struct JsonDelete : NoFields {
     return {};
   }
   void run(Keys& keys, Answer& answer) const {
-    const bool exists = document_of(keys).has_value();
-    if (exists) keys.erase(0);
+    const bool exists = has_document(keys);
+    if (exists) erase_document(keys);
     answer.integer(exists ? 1 : 0);
   }
 };

@@ -34,15 +34,20 @@ class Finder {
 
   // Without recursion, since each filter inside the step may descend again.
   void descend(Node& top, const Step& step, Matches& matches) {
-    for (std::vector<std::span<Node>> unvisited{{&top, 1}}; !unvisited.empty() && budget_.ok();) {
-      if (unvisited.back().empty()) {
-        unvisited.pop_back();
+    struct Visit {
+      Node* parent;
+      size_t next;
+    };
+    choose(top, step, matches);
+    for (std::vector<Visit> way{{&top, 0}}; !way.empty() && budget_.ok();) {
+      Visit& last = way.back();
+      if (last.next == document_.size(*last.parent)) {
+        way.pop_back();
         continue;
       }
-      Node& node = unvisited.back().front();
-      unvisited.back() = unvisited.back().subspan(1);
+      Node& node = document_.child(*last.parent, last.next++);
       choose(node, step, matches);
-      unvisited.push_back(document_.children(node));
+      way.push_back({&node, 0});
     }
   }
 
@@ -57,8 +62,8 @@ class Finder {
     budget_.fail({ErrorCode::kTooLarge, fmt::format("a JSON path may match {} values", kMatchesMax)});
   }
 
-  std::span<Node> elements_of(Node& node) {
-    return node.kind() == Kind::kArray ? document_.children(node) : std::span<Node>();
+  int64_t count_elements(Node& node) {
+    return node.kind() == Kind::kArray ? static_cast<int64_t>(document_.size(node)) : 0;
   }
 
   void choose(Node& parent, Step::All, Matches& matches) {
@@ -74,20 +79,19 @@ class Finder {
 
   void choose(Node& parent, const Step::Places& places, Matches& matches) {
     budget_.spend(places.size() - 1);
-    const std::span<Node> elements = elements_of(parent);
+    const int64_t size = count_elements(parent);
     for (const int64_t place : places) {
-      const auto from_start = static_cast<size_t>(place < 0 ? place + std::ssize(elements) : place);
-      if (from_start < elements.size()) add(elements[from_start], matches);
+      const int64_t from_start = place < 0 ? place + size : place;
+      if (from_start >= 0 && from_start < size) add(document_.child(parent, static_cast<size_t>(from_start)), matches);
     }
   }
 
   void choose(Node& parent, const Step::Slice& slice, Matches& matches) {
-    const std::span<Node> elements = elements_of(parent);
-    const auto within = [size = std::ssize(elements)](int64_t place) {
+    const auto within = [size = count_elements(parent)](int64_t place) {
       return static_cast<size_t>(std::clamp<int64_t>(place < 0 ? place + size : place, 0, size));
     };
     for (size_t place = within(slice.first); place < within(slice.end); place += static_cast<size_t>(slice.stride))
-      add(elements[place], matches);
+      add(document_.child(parent, place), matches);
   }
 
   void choose(Node& parent, const Filter& filter, Matches& matches) {

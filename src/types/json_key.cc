@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include "types/json_saving.h"
 #include "types/json_scanner.h"
 
 namespace flux::types {
@@ -31,6 +32,8 @@ void fail_without_match(Keys& keys, std::string_view otherwise) {
   keys.fail(fmt::format("{} or {}", kNoJsonPath, otherwise));
 }
 
+void erase_document(Keys& keys) { keys.cluster_version() < kVersion4 ? keys.erase(0) : keys.erase(0, "json.del", '$'); }
+
 JsonKey::JsonKey(Keys& keys, json::Budget& budget, size_t place, Others others) : keys_(keys) {
   if (others == Others::kAreMissing && keys.type(place) != String::kType) return;
   string_ = &keys.open<String>(place);
@@ -40,8 +43,13 @@ JsonKey::JsonKey(Keys& keys, json::Budget& budget, size_t place, Others others) 
     keys.check({ErrorCode::kTooLarge, fmt::format("a JSON document may have {} MiB", api::kValueBytesMax / 1_MiB)});
   }
   if (!keys.ok()) return;
+  if (string_->document_parts() != nullptr) {
+    document_.emplace(*string_->document_parts(), budget);
+    return;
+  }
   text_ = string_->read(0, string_->size());
-  const Result<std::string_view> text = json::Scanner{.text = text_, .budget = &budget}.take_all();
+  const Result<std::string_view> text =
+      string_->is_document() ? std::string_view(text_) : json::Scanner{.text = text_, .budget = &budget}.take_all();
   if (text.ok()) document_.emplace(*text, budget);
   if (!text.ok() && others == Others::kFail) keys.check(api::wrong_type());
 }
@@ -61,10 +69,19 @@ void JsonKey::change_each(const json::Matches& matches, absl::FunctionRef<void(s
   }
 }
 
+void JsonKey::save(std::string_view event) {
+  if (!document_->root().is_branch()) return save(document_->write(document_->root()), event);
+  const std::vector<Splice> splices = json::save_changes(*document_, *string_->document_parts());
+  if (!keys_.ok()) return;
+  document_.reset();
+  string_->note_splices(splices);
+  keys_.save(*string_, event);
+}
+
 void JsonKey::save(std::string text, std::string_view event) {
   if (!keys_.ok()) return;
   document_.reset();
-  string_->assign(std::move(text));
+  string_->assign_document(std::move(text));
   keys_.save(*string_, event);
 }
 

@@ -1,4 +1,5 @@
-// The shared parts of the commands JSON.*: the document of a key, and their paths. A document is a string.
+// The shared parts of the commands JSON.*: the document of a key, and their paths. A document is a string
+// (byte_string.h).
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -28,6 +29,9 @@ json::JsonPath json_path_of(std::string_view text, json::Budget& budget);
 void fail_expecting(Keys& keys, std::string_view kind);
 void fail_without_match(Keys& keys, std::string_view otherwise);
 
+// Deletes the first key of a command, as JSON.DEL does.
+void erase_document(Keys& keys);
+
 // The place of the element that is nearest to an index, which counts from the end if it is negative. 0 without
 // elements.
 inline int64_t nearest_json_place(int64_t index, int64_t size) {
@@ -55,7 +59,7 @@ class JsonKey {
   void change_each(const json::Matches& matches, absl::FunctionRef<void(size_t place)> change);
 
   // These keep the deadline of the key, and end the use of the document.
-  void save(std::string_view event) { save(document_->write(document_->root()), event); }
+  void save(std::string_view event);
   void save(std::string text, std::string_view event);
 
  private:

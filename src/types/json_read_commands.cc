@@ -19,10 +19,13 @@ class JsonText {
 
   void add(std::string_view bytes) { json::append_within(text_, bytes, bytes_max_, budget_); }
   // Adds the first match of the older form, and otherwise an array of all. Returns false if there is nothing to add.
-  bool add_matches(const json::Matches& matches, bool is_legacy) {
-    if (is_legacy) return !matches.empty() && (add(matches.front()->text), true);
+  bool add_matches(JsonKey& key, const json::JsonPath& path, bool is_legacy) {
+    const json::Matches matches = key.find(path);
+    std::string buffer;
+    const auto add_match = [&](size_t i) { add(key.document().text_as_read(*matches[i], buffer)); };
+    if (is_legacy) return !matches.empty() && (add_match(0), true);
     add("[");
-    for (size_t i = 0; i < matches.size() && budget_.spend(); ++i) add(i > 0 ? "," : ""), add(matches[i]->text);
+    for (size_t i = 0; i < matches.size() && budget_.spend(); ++i) add(i > 0 ? "," : ""), add_match(i);
     return add("]"), true;
   }
   std::string take() { return std::move(text_); }
@@ -72,7 +75,7 @@ struct JsonGetPaths {
     for (const std::string_view path : paths) {
       if (!budget.spend_on(path) || !seen.insert(path).second) continue;
       if (has_names) text.add((seen.size() > 1 ? "," : "") + json::quote(path) + ":");
-      if (!text.add_matches(key.find(json_path_of(path, budget)), is_legacy)) keys.fail(std::string(kNoJsonPath));
+      if (!text.add_matches(key, json_path_of(path, budget), is_legacy)) keys.fail(std::string(kNoJsonPath));
     }
     text.add(has_names ? "}" : "");
     answer.string(text.take(layout));
@@ -100,7 +103,7 @@ struct JsonGetMany : JsonAtPath {
     json::Budget budget(keys);
     JsonKey key(keys, budget, place, JsonKey::Others::kAreMissing);
     JsonText text(keys, budget);
-    if (!key.exists() || !text.add_matches(key.find(parsed), parsed.is_legacy)) return std::nullopt;
+    if (!key.exists() || !text.add_matches(key, parsed, parsed.is_legacy)) return std::nullopt;
     return text.take();
   }
 };
@@ -122,7 +125,7 @@ struct JsonRead : JsonLookup {
   // Answers with the numbers of children of the matches that have this kind.
   bool answer_sizes(Answer& answer, json::Kind kind) {
     return answer_each(answer, [&](json::Node& node) {
-      return node.kind() == kind && (answer.integer(key.document().children(node).size()), true);
+      return node.kind() == kind && (answer.integer(key.document().size(node)), true);
     });
   }
 };
@@ -152,7 +155,7 @@ struct JsonResp : JsonAtPath {
 struct JsonMemory : JsonAtPath {
   void run(Keys& keys, Answer& answer) const {
     JsonRead lookup(keys, path);
-    if (lookup.answer_each(answer, [&](json::Node& node) { return answer.integer(node.text.size()), true; })) return;
+    if (lookup.answer_each(answer, [&](json::Node& node) { return answer.integer(node.bytes()), true; })) return;
     lookup.key.exists() ? lookup.fail(kNoJsonPath) : answer.integer(0);
   }
 };
@@ -194,7 +197,7 @@ struct JsonObjectKeys : JsonAtPath {
     if (!lookup.key.exists() && !lookup.path.is_legacy) return lookup.fail(kNoJsonKey);
     const auto write = [&](json::Node& node) {
       if (node.kind() != json::Kind::kObject) return false;
-      const std::span<json::Node> members = lookup.key.document().children(node);
+      const auto members = lookup.key.document().children(node);
       answer.array(members.size());
       for (const json::Node& member : members) {
         if (lookup.budget.spend_on(member.name)) answer.string(json::text_of(member.name));
@@ -228,10 +231,10 @@ struct JsonArrayIndex {
     lookup.matches.empty() ? lookup.fail(kNoJsonPath) : fail_expecting(keys, "array");
   }
   int64_t place_in(json::Document& document, json::Node& array, json::Node& wanted) const {
-    const std::span<json::Node> elements = document.children(array);
-    const int64_t size = std::ssize(elements), stop = end <= 0 ? size + end : std::min(end, size);
+    const int64_t size = static_cast<int64_t>(document.size(array)), stop = end <= 0 ? size + end : std::min(end, size);
     for (int64_t place = nearest_json_place(first, size); place < stop && document.budget().ok(); ++place) {
-      if (document.equal(elements[static_cast<size_t>(place)], wanted, json::Numbers::kByValueAndType)) return place;
+      if (document.equal(document.child(array, static_cast<size_t>(place)), wanted, json::Numbers::kByValueAndType))
+        return place;
     }
     return -1;
   }

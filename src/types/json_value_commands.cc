@@ -136,10 +136,10 @@ struct JsonArrayInsert {
     std::vector<json::Input> inputs;
     for (const std::string_view value : values) inputs.push_back(json::Input::read(value, change.budget));
     const auto insert = [&](json::Document& document, json::Node& array) -> JsonChange::Outcome {
-      const int64_t size = std::ssize(document.children(array)), given = place.value_or(size);
+      const int64_t size = static_cast<int64_t>(document.size(array)), given = place.value_or(size);
       if (given < -size || given > size) return keys.fail("index out of bounds"), JsonChange::Outcome();
       document.insert(array, static_cast<size_t>(given < 0 ? given + size : given), inputs);
-      return document.children(array).size();
+      return document.size(array);
     };
     change.write(change.run(place ? "json.arrinsert" : "json.arrappend", insert), answer);
   }
@@ -157,10 +157,10 @@ struct JsonArrayPop {
   void run(Keys& keys, Answer& answer) const {
     JsonChange change(keys, path, json::Kind::kArray, "not an array");
     const auto pop = [&](json::Document& document, json::Node& array) -> JsonChange::Outcome {
-      const std::span<json::Node> elements = document.children(array);
-      if (elements.empty()) return {};
-      const auto at = static_cast<size_t>(nearest_json_place(place, std::ssize(elements)));
-      std::string popped = document.write(elements[at]);
+      const auto size = static_cast<int64_t>(document.size(array));
+      if (size == 0) return {};
+      const auto at = static_cast<size_t>(nearest_json_place(place, size));
+      std::string popped = document.write(document.child(array, at));
       document.erase(array, at, at + 1);
       return popped;
     };
@@ -179,11 +179,11 @@ struct JsonArrayTrim {
   void run(Keys& keys, Answer& answer) const {
     JsonChange change(keys, path, json::Kind::kArray, "not an array");
     const auto trim = [&](json::Document& document, json::Node& array) -> JsonChange::Outcome {
-      const int64_t size = std::ssize(document.children(array));
+      const auto size = static_cast<int64_t>(document.size(array));
       const int64_t end = first >= size || size == 0 ? 0 : nearest_json_place(last, size) + 1;
       document.erase(array, static_cast<size_t>(end), static_cast<size_t>(size));
       document.erase(array, 0, static_cast<size_t>(std::min(nearest_json_place(first, size), end)));
-      return document.children(array).size();
+      return document.size(array);
     };
     change.write(change.run("json.arrtrim", trim), answer);
   }

@@ -147,11 +147,11 @@ struct JsonDeletePath : JsonAtPath {
   void run(Keys& keys, Answer& answer) const {
     JsonLookup lookup(keys, path);
     if (lookup.matches.empty()) return answer.integer(0);
-    if (lookup.path.steps.empty()) return keys.erase(0), answer.integer(1);
+    if (lookup.path.steps.empty()) return erase_document(keys), answer.integer(1);
     json::Document& document = lookup.key.document();
     for (json::Node* const match : lookup.matches) match->is_removed = true;
     answer.integer(document.sweep(document.root()));
-    document.children(document.root()).empty() ? keys.erase(0) : lookup.key.save("json.del");
+    document.size(document.root()) == 0 ? erase_document(keys) : lookup.key.save("json.del");
   }
 };
 
@@ -164,7 +164,7 @@ struct JsonClear : JsonAtPath {
       json::Node& node = *lookup.matches[place];
       if (node.kind() == json::Kind::kNumber) {
         if (lookup.budget.spend_on(node.text) && json::Number::of(node.text).real != 0) node.assign("0"), ++cleared;
-      } else if (!lookup.key.document().children(node).empty()) {
+      } else if (lookup.key.document().size(node) > 0) {
         node.assign(node.kind() == json::Kind::kArray ? "[]" : "{}"), ++cleared;
       }
     });

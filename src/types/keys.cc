@@ -1,12 +1,21 @@
 #include "types/keys.h"
-#include "types/byte_string.h"
-#include "types/hash.h"
 #include "types/open_collections.h"
 
 #include <absl/container/flat_hash_map.h>
 #include <fmt/core.h>
 
 namespace flux::types {
+namespace {
+
+// The edits of a document that has not changed.
+std::string_view empty_splice() {
+  using enum api::HashEdit::Kind;
+  static const std::string kEdits =
+      write_fields(api::HashEdit{kDeleteRange, "0", {}}) + write_fields(api::HashEdit{kInsert, "0", {}});
+  return kEdits;
+}
+
+}  // namespace
 
 Keys::Keys(Context& context, const Observer& observer, api::KeyspaceRef keyspace, const api::Operation& operation)
     : context_(context), observer_(observer), keyspace_(keyspace), traits_(operation.traits) {
@@ -42,18 +51,6 @@ std::optional<api::ValueType> Keys::type(size_t place) {
 }
 
 std::optional<WallMillis> Keys::deadline(size_t place) { return type(place) ? slot_at(place).deadline : std::nullopt; }
-
-std::optional<std::string> Keys::look_up(std::string_view name, std::optional<std::string_view> field) {
-  if ((traits_ & api::Operation::kReadsAnyKey) == 0) fail("the operation may only read its own keys");
-  if (!ok() || name.size() > api::kKeyBytesMax) return std::nullopt;
-  context_.fail(observer_.admit(name));
-  Slot slot{.name = name, .encoded = api::encoded_key(keyspace_, name)};
-  const std::optional<Record> record = look(slot);
-  if (!record || record->type != (field ? Hash::kType : String::kType)) return std::nullopt;
-  if (!field) return std::string(String(context_, slot.encoded, &*record).whole());
-  const Hash hash(context_, slot.encoded, &*record);
-  return std::optional<std::string>(take(hash.get(*field)));
-}
 
 Value& Keys::open(size_t place, api::ValueType type) {
   Slot& slot = slot_at(place);
@@ -91,7 +88,7 @@ void Keys::save(Value& value, std::string_view event, char of_class) {
   const size_t index = index_of(value);
   const char letter = of_class != 0 ? of_class : kClasses[static_cast<size_t>(opened_[index].type)];
   const std::string& key = slots_[opened_[index].slot].encoded;
-  if (key.size() > api::kKeyBytesMax / 4 && opened_[index].type != String::kType &&
+  if (key.size() > api::kKeyBytesMax / 4 && opened_[index].type != api::ValueType::kString &&
       home_of(key).size() > kHomeAndNameBytesMax) {
     return context_.fail({ErrorCode::kTooLarge, "the key is too long for a collection"});
   }
@@ -139,7 +136,9 @@ bool Keys::commit(const Saved& saved, Version version) {
   if (record) {
     context_.work_bytes += record->counted_bytes();
     context_.store.set_event(saved.event);
-    context_.store.store(key, *record, old, is_first ? opened->value->edits() : std::string_view());
+    // Without edits, a feed would copy the document again.
+    const std::string_view later = record->is_document && record->is_spread ? empty_splice() : std::string_view();
+    context_.store.store(key, *record, old, is_first ? opened->value->edits() : later);
     return true;
   }
   if (!old) return false;

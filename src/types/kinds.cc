@@ -3,6 +3,7 @@
 #include "types/byte_string.h"
 #include "types/etcd/etcd_store.h"
 #include "types/hash.h"
+#include "types/keys.h"
 #include "types/list.h"
 #include "types/set.h"
 #include "types/sorted_set.h"
@@ -31,6 +32,18 @@ std::unique_ptr<Value> Value::open(api::ValueType type, Context& context, std::s
   auto string = std::make_unique<String>(context, encoded_key, record);
   string->detach();
   return string;
+}
+
+std::optional<std::string> Keys::look_up(std::string_view name, std::optional<std::string_view> field) {
+  if ((traits_ & api::Operation::kReadsAnyKey) == 0) fail("the operation may only read its own keys");
+  if (!ok() || name.size() > api::kKeyBytesMax) return std::nullopt;
+  context_.fail(observer_.admit(name));
+  Slot slot{.name = name, .encoded = api::encoded_key(keyspace_, name)};
+  const std::optional<Record> record = look(slot);
+  if (!record || record->type != (field ? Hash::kType : String::kType)) return std::nullopt;
+  if (!field) return std::string(String(context_, slot.encoded, &*record).whole());
+  const Hash hash(context_, slot.encoded, &*record);
+  return std::optional<std::string>(take(hash.get(*field)));
 }
 
 Supply supply_of(Context& context, std::string_view encoded_key, const Record* record, const Wanted& wanted) {

@@ -120,6 +120,25 @@ uint64_t Pages::add(Page page) {
   return number;
 }
 
+std::string Pages::read_bytes(uint64_t number) {
+  if (const Part* const known = find_known(number)) return known->page.bytes();
+  std::string bytes;
+  get(number, bytes);
+  return bytes;
+}
+
+void Pages::write_bytes(uint64_t number, std::string bytes) {
+  context_->count(1 + bytes.size() / WorkMeter::kStepBytes);
+  Part* part = find_known(number);
+  if (part == nullptr) {
+    const size_t stored_bytes = read_bytes(number).size();
+    part = &add_known(number);
+    part->stored_bytes = stored_bytes;
+    part->is_rest = true;
+  }
+  note_changed(number, *part).bytes() = std::move(bytes);
+}
+
 Item Pages::keep(std::string_view element, Cutting cutting, uint32_t place, std::string& buffer) {
   largest_ = std::max(largest_, static_cast<uint8_t>(std::bit_width(element.size())));
   added_bytes_ += element.size();

@@ -52,6 +52,11 @@ class Pages {
   Page& change(uint64_t number);
   uint64_t add(Page page);
 
+  // The same for parts whose bytes are no page. Reading them keeps no memory.
+  uint64_t new_number() { return next_++; }
+  std::string read_bytes(uint64_t number);
+  void write_bytes(uint64_t number, std::string bytes);
+
   // Returns the item of an element. It points to the element, or into `buffer`.
   Item keep(std::string_view element, Cutting cutting, uint32_t place, std::string& buffer);
   // Returns the element of an item. It points to the item, or into `buffer`.
@@ -85,7 +90,7 @@ class Pages {
   // Prepares the pages for another command, as if they were loaded again. REQUIRES: may_resume().
   void resume(Context& context, std::string_view encoded_key);
 
-  // The totals in the head of a collection. They are 0 for a string, and for a hash without deadlines.
+  // The totals in the head of a collection. They are 0 for a plain string, and for a hash without deadlines.
   struct Summary {
     uint64_t element_bytes_max = 0;  // no element is larger
     uint64_t parts = 0;
@@ -99,7 +104,7 @@ class Pages {
     Page page;
     size_t stored_bytes = 0;
     bool is_changed = false;
-    bool is_rest = false;  // of a new element, so its bytes are no page
+    bool is_rest = false;  // of a new element, or from write_bytes(), so its bytes are no page
   };
   void adopt(std::string_view generation);
   uint8_t largest_to_store() const;

@@ -34,7 +34,7 @@ Status check_string_size(uint64_t bytes, uint64_t bytes_max) {
 Result<CollectionHead> read_head(const Record& record) {
   Decoder decoder(record.value);
   CollectionHead head{.count = decoder.varint(), .bytes = decoder.varint(), .body = decoder.bytes()};
-  if (record.type > api::ValueType::kHash || (!record.is_string() && record.is_spread))
+  if (record.type > api::ValueType::kHash || ((!record.is_string() || record.is_document) && record.is_spread))
     head.rest = decoder.raw(decoder.remaining());
   FLUX_RETURN_IF_ERROR(decoder.finish("the head of a collection"));
   return head;

@@ -35,6 +35,8 @@ struct Record {
   // The earliest and the latest deadline among the fields of a hash. A field without one counts as kNever.
   WallMillis first_field_deadline = kNever;
   WallMillis last_field_deadline = kNever;
+  // Of a string, from cluster version 4 on: a JSON command has written it last. Its parts are those of json_parts.h.
+  bool is_document = false;
 
   bool is_string() const { return type == api::ValueType::kString; }
   // Whether `value` is the string itself, and no head.
@@ -74,7 +76,7 @@ struct CollectionHead {
   uint64_t count = 0;     // of elements, or of the bytes of a string
   uint64_t bytes = 0;     // a hash: of its names and values; other types: of their parts
   std::string_view body;  // Record::is_spread: the generation; otherwise the fields of a hash, or nothing
-  std::string_view rest;  // for Pages; a string has none, and a hash only if fields have deadlines
+  std::string_view rest;  // for Pages; a plain string has none, and a hash only if fields have deadlines
 };
 // REQUIRES: !record.is_packed_string().
 Result<CollectionHead> read_head(const Record& record);

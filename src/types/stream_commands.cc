@@ -2,7 +2,6 @@
 #include "api/feed.h"
 #include "types/stream_producers.h"
 #include "types/stream_words.h"
-#include "types/xxh3.h"
 
 namespace flux::types {
 namespace {
@@ -152,19 +151,10 @@ struct Production {
     if (production->name == "") args.fail("syntax error, IDMP requires a non-empty idempotent ID");
     return true;
   }
-  // A digest of 16 bytes does not depend on the order of the pairs.
   std::string name_for(Keys& keys, const Words& pairs) const {
     if (name) return std::string(*name);
-    std::string digest;
-    for (const uint64_t seed : {0U, 1U}) {
-      uint64_t sum = 0;
-      for (size_t i = 0; i + 1 < pairs.size(); i += 2) {
-        sum += xxh3(pairs[i + 1], xxh3(pairs[i], seed));
-        keys.count(1 + (pairs[i].size() + pairs[i + 1].size()) / WorkMeter::kStepBytes);
-      }
-      Encoder(digest).u64(sum);
-    }
-    return digest;
+    for (const std::string_view word : pairs) keys.count(1 + word.size() / WorkMeter::kStepBytes);
+    return automatic_name(pairs, keys.cluster_version());
   }
 };
 
@@ -234,7 +224,9 @@ struct StreamAddWithPolicies {
     StreamProducers producers = stream.producers();
     StreamProducing state = producers.state().value_or(StreamProducing());
     const std::string name = production->name_for(keys, add.pairs);
-    const std::optional<StreamId> earlier = producers.find(production->producer, name);
+    std::optional<StreamId> earlier = producers.find(production->producer, name);
+    if (!earlier && !production->name && keys.cluster_version() >= kVersion4)
+      earlier = producers.find(production->producer, automatic_name(add.pairs, kVersion3));
     if (earlier && state.keeps(*earlier, keys.time_of_day())) {
       ++state.repeated;
       answer.string(earlier->text());
@@ -246,6 +238,38 @@ struct StreamAddWithPolicies {
       producers.add({production->producer, name, stream.counters().last_id}, state, keys.time_of_day());
     }
     producers.put(state);
+  }
+};
+
+// Gives an entry a name, as XADD with IDMP would have.
+struct ProducedRecord {
+  std::string_view producer;
+  std::string_view name;
+  StreamId id;
+  static void fields(auto& self, auto& io) { io(self.producer, self.name, self.id); }
+  static ProducedRecord parse(Args& args) {
+    args.key();
+    return {args.word(), args.word(), parse_id(args, args.word())};
+  }
+  void run(Keys& keys, Answer& answer) const {
+    Stream& stream = keys.open<Stream>(0);
+    if (!stream.exists()) return keys.fail("no such key");
+    if (producer.empty()) return keys.fail("producer ID must be non-empty");
+    if (name.empty()) return keys.fail("idempotent ID must be non-empty");
+    if (stream.span_of(id, id).count == 0) return keys.fail("No such message in stream");
+    StreamProducers producers = stream.producers();
+    StreamProducing state = producers.state().value_or(StreamProducing());
+    const std::optional<StreamId> earlier = producers.find(producer, name);
+    if (earlier == id) return answer.ok();
+    // An import repeats this command later than its source has run it, so the time is that of the entry.
+    const WallMillis now = std::min(keys.time_of_day(), WallMillis(id.millis));
+    if (earlier && state.keeps(*earlier, now))
+      return keys.fail("IID already exists for this producer with a different stream ID");
+    ++state.added;
+    producers.add({producer, name, id}, state, now);
+    producers.put(state);
+    keys.save(stream, "xidmprecord", api::kSilentEvent);
+    answer.ok();
   }
 };
 
@@ -401,6 +425,8 @@ Rows stream_rows() {
       row<ProducersConfigure>(kVersion3, 242, "xcfgset", -2, kOneKey, kFrees, kAll,
                               "Sets how long a stream remembers the entries of IDMP, and how many.",
                               "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"),
+      row<ProducedRecord>(kVersion4, 245, "xidmprecord", 5, kOneKey, kGrows, kSmall,
+                          "Gives an entry the name that XADD with IDMP would have.", "key producer name id"),
       row<StreamDelete>(v2, 112, "xdel", -3, kOneKey, kFrees, kSmall, "Deletes entries of a stream.", "key id ..."),
       row<StreamSetId>(v2, 113, "xsetid", -3, kOneKey, kGrows, kSmall, "Sets the last id of a stream.",
                        "key id [ENTRIESADDED count] [MAXDELETEDID id]"),

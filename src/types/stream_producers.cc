@@ -1,5 +1,9 @@
 #include "types/stream_producers.h"
 
+#include <bit>
+
+#include "types/xxh3.h"
+
 namespace flux::types {
 namespace {
 
@@ -31,7 +35,33 @@ StreamProduced read_by_age(std::string_view element) {
   return {.producer = decoder.bytes(), .name = decoder.bytes(), .id = id};
 }
 
+std::string name_of_version_3(std::span<const std::string_view> pairs) {
+  std::string name;
+  for (const uint64_t seed : {0U, 1U}) {
+    uint64_t sum = 0;
+    for (size_t i = 0; i + 1 < pairs.size(); i += 2) sum += xxh3(pairs[i + 1], xxh3(pairs[i], seed));
+    Encoder(name).u64(sum);
+  }
+  return name;
+}
+
 }  // namespace
+
+std::string automatic_name(std::span<const std::string_view> pairs, ClusterVersion version) {
+  if (version < kVersion4) return name_of_version_3(pairs);
+  Hash128 sum, parity;
+  for (size_t i = 0; i + 1 < pairs.size(); i += 2) {
+    std::string size;
+    Encoder(size).u64(pairs[i].size());
+    const Hash128 pair = xxh3_128({pairs[i], size, pairs[i + 1]});
+    sum = {sum.low + pair.low, sum.high + pair.high};
+    parity = {parity.low ^ pair.low, parity.high ^ pair.high};
+  }
+  std::string name;
+  Encoder(name).u64(sum.low ^ std::rotl(parity.high, 1));
+  Encoder(name).u64(sum.high ^ std::rotl(parity.low, 1));
+  return name;
+}
 
 std::optional<StreamProducing> StreamProducers::state() const {
   const std::string key = sized({});

@@ -11,12 +11,18 @@
 #include <absl/functional/function_ref.h>
 
 #include <optional>
+#include <span>
+#include <string>
 #include <string_view>
 
 #include "types/stream_contents.h"
 #include "types/tree.h"
 
 namespace flux::types {
+
+// The name that IDMPAUTO gives to an entry: 16 bytes that do not depend on the order of its pairs. From cluster version
+// 4 on they are those of Redis, so that a producer's retry finds its entry after an import or an export.
+std::string automatic_name(std::span<const std::string_view> pairs, ClusterVersion version);
 
 // A view of the pages of a stream. Only a cluster of version 3 may change it.
 class StreamProducers {

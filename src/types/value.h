@@ -44,6 +44,8 @@ class Value {
   Context& context() const { return *context_; }
   // Begins another command on a stored value.
   void enter(Context& context);
+  // From now on edits() has the changes, also if the store is not heard.
+  void list_edits() { is_heard_ = true; }
   bool is_heard() const { return is_heard_ && edits_.size() <= api::kHashEditsBytesMax; }
   void note(api::HashEdit::Kind kind, std::string_view name, std::string_view value = {}) {
     // One byte too many is enough to leave the edits unlisted.

@@ -127,7 +127,7 @@ def over_grpc(stub):
 
 
 @contextlib.contextmanager
-def in_cpp(node):
+def in_cpp(node, *login):
     def plain(value):
         if isinstance(value, list):
             return list(map(plain, value))
@@ -139,7 +139,7 @@ def in_cpp(node):
         print(*(word.hex() for word in (keyspace, *words)), file=program.stdin, flush=True)
         return plain(json.loads(program.stdout.readline()))
 
-    with subprocess.Popen(["timeout", "300", BIN / "execute_commands", f"127.0.0.1:{node.wire}"], text=True,
+    with subprocess.Popen(["timeout", "300", BIN / "execute_commands", f"127.0.0.1:{node.wire}", *login], text=True,
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
         yield run
     assert program.returncode == 0

@@ -74,8 +74,8 @@ def test_events_name_the_command_and_rules_see_only_keys():
         for line in ('JSON.MSET d $ {"a":[],"b":1}', "JSON.ARRPOP d a", "JSON.ARRINSERT d a 0 1", "JSON.DEL d $.x",
                      "JSON.CLEAR d b", "JSON.DEL d a", "JSON.FORGET d"):
             client(line)
-        events = [listener.reply()[2] for _ in range(5)]
-        assert events == ["json.mset", "json.arrinsert", "json.clear", "json.del", "del"], events
+        events = [listener.reply()[2] for _ in range(6)]
+        assert events == ["json.mset", "json.arrinsert", "json.clear", "json.del", "json.del", "del"], events
         assert client("ACL SETUSER clerk on nopass ~own:* %R~d +@read +@write") == clerk("AUTH clerk any") == "OK"
         assert clerk("JSON.MSET own:1 $ 1 own:2 $ 2") == "OK" and clerk("JSON.MGET own:1 d .") == ["1", None]
         for line in ("JSON.MSET own:1 $ 1 d $ 2", "JSON.MGET own:1 other .", "JSON.DEBUG MEMORY other", "JSON.CLEAR d"):
@@ -87,9 +87,10 @@ def test_a_document_has_events_of_the_class_of_modules_and_a_category_of_its_own
         client, listener, clerk = (Client(cluster.nodes[0].resp) for _ in range(3))
         assert client("CONFIG SET notify-keyspace-events Kd") == "OK"
         listener("SUBSCRIBE __keyspace@0__:d")
-        for line in ("SET d {}", "JSON.SET d $ {}", "EXPIRE d 100", "JSON.SET d $.a 1", "JSON.NUMINCRBY d a 1"):
+        for line in ("SET d {}", "JSON.SET d $ {}", "EXPIRE d 100", "JSON.SET d $.a 1", "JSON.NUMINCRBY d a 1",
+                     "JSON.DEL d", 'JSON.SET d $ {"a":2}'):
             client(line)
-        assert [listener.reply()[2] for _ in range(3)] == ["json.set", "json.set", "json.numincrby"]
+        assert [listener.reply()[2] for _ in range(4)] == ["json.set", "json.set", "json.numincrby", "json.del"]
         assert client("ACL SETUSER clerk on nopass ~* alldbs -@all +@json +@search") == clerk("AUTH clerk any") == "OK"
         assert clerk("JSON.GET d a") == "2" and clerk("FT._LIST") == [] and "NoPermission" in clerk("GET d")
         assert client("ACL SETUSER clerk +@all -@json") == "OK" and "NoPermission" in clerk("JSON.GET d")

@@ -32,6 +32,29 @@ Samples samples_of_stream_of_version_3() {
            write_fields(engine::content_hash(*group.engine().snapshot(), engine::Family::kParts, {}, {}).value())}};
 }
 
+// The stored bytes of a document with leaves, branches and names, as it is made and after changes, and of a
+// name of IDMPAUTO.
+Samples samples_of_document() {
+  kv::testing::ShardGroup group(1);
+  group.configure(1, {kv::testing::cut(kv::ShardCut::Kind::kOwn, 1), kv::testing::cut(kv::ShardCut::Kind::kOwn, 2)});
+  group.did(kv::SetVersion{kVersion4});
+  std::string members = R"("\u00e4":[])", numbers = "0";
+  for (int i = 0; i < 2'000; ++i) {
+    members += ",\"m" + std::to_string(i) + "\":true";
+    numbers += ',' + std::to_string(i);
+  }
+  std::string stored;
+  for (const Line& line : {Line{"json.set", "d", "$", R"({"a":[)" + numbers + R"(],"o":{)" + members + "}}"},
+                           Line{"json.set", "small", "$", "1"}, Line{"json.set", "d", "$.o.m7", '[' + numbers + ']'},
+                           Line{"json.del", "d", "$.o['m8','m1999']"}, Line{"json.arrtrim", "d", "a", "1990", "-1"},
+                           Line{"xadd", "x", "idmpauto", "q", "*", "f", "v", "g", "w"}}) {
+    group.run(types::testing::parse_line(line).operation());
+    for (const engine::Family family : {engine::Family::kData, engine::Family::kParts})
+      stored += write_fields(engine::content_hash(*group.engine().snapshot(), family, {}, {}).value());
+  }
+  return {{"types/documents", stored}};
+}
+
 }  // namespace
 
 Samples samples_of_types(ClusterVersion version) {
@@ -52,6 +75,7 @@ Samples samples_of_types(ClusterVersion version) {
     if (row.version == version) samples["types/" + std::string(row.name)] = write_fields(parsed.operation()) + answer;
   }
   if (version == kVersion3) samples.merge(samples_of_stream_of_version_3());
+  if (version == kVersion4) samples.merge(samples_of_document());
   if (version != kVersion2) return samples;
   samples["types/packed"] = stored(engine::Family::kData);
   const auto run = [&](const Line& line) { group.run(types::testing::parse_line(line).operation()); };

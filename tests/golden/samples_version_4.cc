@@ -12,10 +12,9 @@ namespace flux::golden {
 
 namespace {
 
-std::string load_after_zeros() {
-  const api::Command load = api::Load{.key = "k", .contents = "v", .zeros = 1'000};
+std::string request_with(const api::Command& command) {
   std::string request;
-  FLUX_CHECK(api::append_request(request, {.commands = {&load, 1}}).ok());
+  FLUX_CHECK(api::append_request(request, {.commands = {&command, 1}}).ok());
   return request;
 }
 
@@ -43,10 +42,12 @@ Samples samples_of_version_4() {
       {"etcd/free", write_fields(types::etcd::Free{7})},
       {"etcd/hold", write_fields(types::etcd::Hold{3, 7})},
       {"identity", node::encode_identity({.pinned = kVersion4})},
-      {"load/zeros", load_after_zeros()},
+      {"load/document", request_with(api::Load{.key = "k", .contents = "1", .is_document = true})},
+      {"load/zeros", request_with(api::Load{.key = "k", .contents = "v", .zeros = 1'000})},
       {"page/numbers", page_of_numbers(types::Page::Items::kNumbers, "")},
       {"page/scored", page_of_numbers(types::Page::Items::kScoredNumbers, std::string("\xBF\xF0\0\0\0\0\0\0", 8))},
       {"report/trouble", write_fields(api::NodeReport{.trouble = {"text", {NodeId(2)}, {{"p:", 3}}}})},
+      {"restore/document", request_with(api::Restore{.key = "k", .contents = "1", .expiry = {}, .is_document = true})},
       {"txn/effect/9", write_fields(kv::Effect{.kind = kv::Effect::Kind::kPatchPart,
                                                .key = "k",
                                                .name = "p",

@@ -25,9 +25,13 @@ boost::json::value json_of(const flux::types::AnswerTree& tree) {
 }  // namespace
 
 int main(int count, char** arguments) {
-  if (count != 2) return 2;
-  const auto client =
-      flux::client::BlockingClient::connect({.endpoints = {flux::env::Address::parse(arguments[1]).value()}}).value();
+  if (count != 2 && count != 4) return 2;
+  flux::client::ClientOptions options{.endpoints = {flux::env::Address::parse(arguments[1]).value()}};
+  if (count == 4) {
+    options.user = arguments[2];
+    options.password = arguments[3];
+  }
+  const auto client = flux::client::BlockingClient::connect(options).value();
   for (std::string line; std::getline(std::cin, line);) {
     std::vector<std::string> texts;
     for (const absl::string_view word : absl::StrSplit(line, ' ')) texts.push_back(absl::HexStringToBytes(word));

@@ -105,6 +105,7 @@ size_t WorkEstimate::answer_bytes_of(const api::Look& look) {
     case kHashCount:
     case kHashValueSize:
     case kStringSize:
+    case kIsDocument:
       return 0;
     case kHashGet:
       return bytes_of_fields(look.key, arguments);

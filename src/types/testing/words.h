@@ -179,6 +179,7 @@ inline constexpr std::string_view kSampleCalls[] = {
     "xreadgroup group g c count 1 claim 100000 streams x >",
     "xtrim x maxlen 1 acked",
     "xcfgset x idmp-duration 60 idmp-maxsize 5",
+    "xidmprecord x p n 6-6",
     "xnack x g fatal ids 1 9-9 retrycount 2 force",
     "xack x g 1-1",
     "xackdel x g acked ids 1 1-1",

@@ -29,8 +29,9 @@ api::KeyRange range_of_pattern(api::KeyspaceRef keyspace, std::string_view patte
 }
 
 // Whether the user may see a key in a list of all keys.
-bool is_visible(const acl::User& user, acl::CommandId command, std::string_view key) {
-  return user.may_everything() || user.may({.command = command, .keys = {&key, 1}, .access = acl::kReads});
+bool is_visible(const acl::User& user, acl::CommandId command, std::string_view database, std::string_view key) {
+  return user.may_everything() ||
+         user.may({.command = command, .database = database, .keys = {&key, 1}, .access = acl::kReads});
 }
 
 // A reply of KEYS with more than this is refused.
@@ -61,6 +62,7 @@ struct KeysWalk {
   SessionPtr session;
   const api::SlotOwners* owners = nullptr;  // as owners_for()
   api::KeyspaceRef keyspace;
+  std::string database;  // its name
   uint64_t slot = 0;
   bool listing = true;  // false: only count the keys
   std::string pattern;
@@ -87,7 +89,8 @@ struct KeysWalk {
       }
       Reply keys(at.found, at.session->settings().protocol);
       for (const api::Item& item : page.items) {
-        if (at.listing && !(glob_match(at.pattern, item.key) && is_visible(at.account->user, kKeys, item.key)))
+        if (at.listing &&
+            !(glob_match(at.pattern, item.key) && is_visible(at.account->user, kKeys, at.database, item.key)))
           continue;
         if (at.listing) keys.bulk(item.key);
         ++at.count;
@@ -124,6 +127,7 @@ struct ScanWalk {
       : session(&of),
         owners(owners_for(of)),
         keyspace(of.keyspace()),
+        database(of.keyspace_name()),
         slot(of.open_slot()),
         account(of.principal().account()),
         left(range_of_pattern(keyspace, asked.pattern.value_or("*"))),
@@ -138,8 +142,12 @@ struct ScanWalk {
     ++w.reads;
     // The later requests are for the rest of a large section.
     const size_t keys_max = std::min(std::max(w.page.asked().count, kReadKeysMin) * w.reads, api::kScanKeysMax);
-    const api::ReadRequest request{.what = api::ScanRequest{.start = part.start, .end = part.end, .keys_max = keys_max},
-                                   .keyspace = w.keyspace};
+    const bool tells_documents = w.page.asked().asks_for_documents() && w.session->has_version(kVersion4);
+    const api::ReadRequest request{
+        .what =
+            api::ScanRequest{
+                .start = part.start, .end = part.end, .keys_max = keys_max, .tells_documents = tells_documents},
+        .keyspace = w.keyspace};
     w.session->kv().read(request, [walk = std::move(walk), end = part.end](const api::ReadReply& read) mutable {
       ScanWalk& at = *walk;
       if (!read.status.ok()) return at.session->complete(at.slot, [&](Reply& reply) { reply.error(read.status); });
@@ -150,8 +158,9 @@ struct ScanWalk {
   // Takes the keys that were read up to `end`. Returns false if the reply is complete.
   bool take(const api::ReadReply& read, const std::string& end) {
     for (const api::Item& item : read.items) {
-      if (!page.add(item.key, is_visible(account->user, kScan, item.key))) return false;
-      if (page.asked().type && *page.asked().type != api::name_of(item.type)) of_other_types.emplace(item.key);
+      if (!page.add(item.key, is_visible(account->user, kScan, database, item.key))) return false;
+      const bool is_other = page.asked().type && *page.asked().type != api::name_of(item.type) && !item.is_document;
+      if (is_other) of_other_types.emplace(item.key);
     }
     left.start = read.scan_resume.empty() ? end : read.scan_resume;
     if (left.start.empty() || left.empty()) return page.end(), false;
@@ -167,6 +176,7 @@ struct ScanWalk {
   const SessionPtr session;
   const api::SlotOwners* const owners;  // as owners_for()
   const api::KeyspaceRef keyspace;
+  const std::string database;  // its name
   const uint64_t slot;
   const access::AccountPtr account;  // sees only his keys
   api::KeyRange left;                // the encoded keys that have not been read
@@ -180,7 +190,11 @@ struct RandomKeySearch {
   static constexpr int kReadsMax = 100;
 
   explicit RandomKeySearch(Session& of)
-      : session(&of), keyspace(of.keyspace()), account(of.principal().account()), slot(of.open_slot()) {}
+      : session(&of),
+        keyspace(of.keyspace()),
+        database(of.keyspace_name()),
+        account(of.principal().account()),
+        slot(of.open_slot()) {}
 
   static void next(std::unique_ptr<RandomKeySearch> search) {
     const api::ReadRequest request{.what = api::RandomKeyRequest{}, .keyspace = search->keyspace};
@@ -189,7 +203,7 @@ struct RandomKeySearch {
       static const acl::CommandId kCommand = acl::find_command("randomkey");
       const bool is_found = answer.status.ok() && !answer.items.empty();
       const std::string_view key = is_found ? answer.items.front().key : std::string_view();
-      const bool may = search->account->user.may({.command = kCommand, .keys = {&key, 1}, .access = acl::kReads});
+      const bool may = is_visible(search->account->user, kCommand, search->database, key);
       if (is_found && !may && ++search->reads < kReadsMax) return next(std::move(search));
       search->session->complete(search->slot, [&](Reply& reply) {
         if (!answer.status.ok()) return reply.error(answer.status);
@@ -200,6 +214,7 @@ struct RandomKeySearch {
 
   const SessionPtr session;
   const api::KeyspaceRef keyspace;
+  const std::string database;  // its name
   const access::AccountPtr account;
   const uint64_t slot;
   int reads = 0;
@@ -210,6 +225,7 @@ std::unique_ptr<KeysWalk> walk_of(Session& session) {
   walk->account = session.principal().account();
   walk->owners = owners_for(session);
   walk->keyspace = session.keyspace();
+  walk->database = session.keyspace_name();
   walk->slot = session.open_slot();
   return walk;
 }
@@ -240,7 +256,7 @@ void count_own_keys(Session& session) {
 // --- In a script, which has all keys at hand -------------------------------------------------------------------------
 
 bool is_visible(RunningScript& script, std::string_view key) {
-  return is_visible(script.user(), script.command().rule, key);
+  return is_visible(script.user(), script.command().rule, script.keyspace_name(), key);
 }
 
 void dbsize_in_script(Call& call, Arguments) {
@@ -283,13 +299,16 @@ void randomkey_in_script(Call& call, Arguments) {
   found ? script.reply().bulk(*found) : script.reply().null();
 }
 
-std::string_view type_in_script(RunningScript& script, std::string_view key) {
-  const api::Command look = api::Look{.key = key, .query = {.aspect = api::Aspect::kNothing}};
+bool has_type_in_script(RunningScript& script, std::string_view key, const ScanArguments& asked) {
+  const api::Aspect aspect = asked.asks_for_documents() ? api::Aspect::kIsDocument : api::Aspect::kNothing;
+  const api::Command look = api::Look{.key = key, .query = {.aspect = aspect}};
   api::WriteReply done = script.store().run({&look, 1});
-  if (!done.status.ok()) return {};
+  if (!done.status.ok()) return false;
   api::OwnedReadReply seen;
   seen.assign(std::span(done.results));
-  return api::name_of(seen.view().items.front().type);
+  const api::Item& item = seen.view().items.front();
+  return asked.asks_for_documents() ? item.value == write_fields(api::Numbers{1})
+                                    : api::name_of(item.type) == asked.type;
 }
 
 void scan_in_script(Call& call, Arguments arguments) {
@@ -302,7 +321,7 @@ void scan_in_script(Call& call, Arguments arguments) {
       page.start(), [&](std::string_view key) { return goes_on = page.add(key, is_visible(script, key)); });
   if (!status.ok()) return script.reply().error(status);
   if (goes_on) page.end();
-  page.write(script.reply(), [&](const std::string& key) { return type_in_script(script, key) == *page.asked().type; });
+  page.write(script.reply(), [&](const std::string& key) { return has_type_in_script(script, key, page.asked()); });
 }
 
 }  // namespace
@@ -357,8 +376,10 @@ static void cmd_flux_scan(Session& session, Arguments arguments) {
     }
   }
   const std::string_view prefix = acl::prefix_of_range(arguments[1], arguments[2]);
-  if (!session.principal().account()->user.may(
-          {.command = session.command().rule, .keys = {&prefix, 1}, .are_prefixes = true})) {
+  if (!session.principal().account()->user.may({.command = session.command().rule,
+                                                .database = session.keyspace_name(),
+                                                .keys = {&prefix, 1},
+                                                .are_prefixes = true})) {
     return session.reply_error(
         "NOPERM this user has no permissions to access all keys of the range: it must be within one of its patterns");
   }

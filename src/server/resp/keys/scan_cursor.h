@@ -40,6 +40,9 @@ struct ScanArguments {
   std::optional<std::string> pattern;
   size_t count = 10;
   std::optional<std::string> type;  // in lower case
+
+  // TYPE calls a document a string, but the clients of RedisJSON ask for the name of its type.
+  bool asks_for_documents() const { return type == "rejson-rl"; }
 };
 Result<ScanArguments> read_scan_arguments(Arguments arguments, api::KeyspaceRef keyspace);
 

@@ -28,6 +28,7 @@ constexpr std::string_view kNotFromScript = "ERR This Redis command is not allow
 
 std::string_view denial_in_script(acl::Verdict verdict) {
   if (verdict == acl::Verdict::kDeniedCommand) return "can't run this command or subcommand";
+  if (verdict == acl::Verdict::kDeniedDatabase) return "can't access the database of the command";
   if (verdict == acl::Verdict::kDeniedChannel) return "can't publish to the channel mentioned in the command";
   return "can't access at least one of the keys mentioned in the command arguments";
 }
@@ -185,7 +186,7 @@ class ScriptCalls final : public lua::Host, private RunningScript {
   }
 
   acl::Verdict judge(const Command& called, Arguments words) const {
-    return user_.may_everything() ? acl::Verdict::kAllowed : user_.check(use_of(called, words)).verdict;
+    return user_.may_everything() ? acl::Verdict::kAllowed : user_.check(use_in(keyspace_name_, called, words)).verdict;
   }
 
   void publish_later(Arguments words, bool is_sharded) override {
