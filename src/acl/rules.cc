@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "acl/commands.h"
@@ -14,7 +15,6 @@ namespace {
 constexpr uint8_t kBoth = kReads | kWrites;
 constexpr std::string_view kSyntax = "Syntax error";
 constexpr std::string_view kUnknown = "Unknown command or category name in ACL";
-constexpr std::string_view kNoDatabases = "Rules that confine a user to some databases are not supported";
 constexpr std::string_view kBadHash =
     "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
 
@@ -90,13 +90,32 @@ void add_command_rule(std::vector<std::string>& rules, std::string_view rule) {
   rules.push_back(std::move(added));
 }
 
+// "0,1"
+Result<std::vector<uint32_t>> read_databases(std::string_view list) {
+  std::vector<uint32_t> databases;
+  for (const auto each : std::views::split(list, ',')) {
+    const std::optional<int64_t> number = parse_integer(std::string_view(each));
+    if (!number) return refuse(kSyntax);
+    if (*number < 0 || *number > INT32_MAX) return refuse("The provided database ID is out of range");
+    databases.push_back(static_cast<uint32_t>(*number));
+  }
+  if (databases.empty()) return refuse(kSyntax);
+  std::ranges::sort(databases);
+  databases.erase(std::ranges::unique(databases).begin(), databases.end());
+  return databases;
+}
+
 enum class Names : uint8_t { kMustExist, kAny };
 
 Status apply_to(Selector& selector, std::string_view modifier, Names names) {
   const std::string word = lower(modifier);
-  if (word == "alldbs") return {};  // as Valkey prints every user who is not confined to some databases
-  if (word == "resetdbs" || word.starts_with("db=")) return refuse(kNoDatabases);
-  if (word == "allkeys" || word == "~*" || word == "resetkeys") {
+  if (word == "alldbs") {
+    selector.databases.reset();
+  } else if (word == "resetdbs") {
+    selector.databases.emplace();
+  } else if (word.starts_with("db=")) {
+    FLUX_TRY(selector.databases, read_databases(std::string_view(word).substr(3)));
+  } else if (word == "allkeys" || word == "~*" || word == "resetkeys") {
     selector.all_keys = word != "resetkeys";
     selector.keys.clear();
   } else if (word == "allchannels" || word == "&*" || word == "resetchannels") {
@@ -204,10 +223,16 @@ std::string Selector::commands_text() const {
   return fmt::format("{}{}{}", all_commands ? "+@all" : "-@all", commands.empty() ? "" : " ", fmt::join(commands, " "));
 }
 
+std::string Selector::databases_text() const {
+  if (!databases) return "";
+  return databases->empty() ? "resetdbs" : fmt::format("db={}", fmt::join(*databases, ","));
+}
+
 std::string Selector::text() const {
   const std::string patterns = keys_text();
-  return fmt::format("{}{}{}{}{}{}", patterns, patterns.empty() ? "" : " ", all_channels ? "" : "resetchannels ",
-                     channels_text(), all_channels || !channels.empty() ? " " : "", commands_text());
+  return fmt::format("{}{}{}{}{}{}{}{}", patterns, patterns.empty() ? "" : " ", all_channels ? "" : "resetchannels ",
+                     channels_text(), all_channels || !channels.empty() ? " " : "", databases_text(),
+                     databases ? " " : "", commands_text());
 }
 
 Status Rules::apply(std::string_view modifier) { return apply_to(*this, modifier, Names::kMustExist); }

@@ -1,5 +1,6 @@
 // The rules of one user: whether he may log in, with which secrets, and what he may do. They are changed by the
-// modifiers of Redis's ACL SETUSER (https://redis.io/docs/management/security/acl) and by one of our own:
+// modifiers of Redis's ACL SETUSER (https://redis.io/docs/management/security/acl), by Valkey's db=, alldbs and
+// resetdbs, and by one of our own:
 //
 //   as:ROLE    grants all that the rules of the user ROLE grant, without that user's own roles; clearselectors ends it
 //
@@ -7,6 +8,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -21,12 +23,14 @@ struct KeyPattern {
   bool operator==(const KeyPattern&) const = default;
 };
 
-// A command must be allowed as a whole by one selector: its name, and all of its keys and channels.
+// A command must be allowed as a whole by one selector: its name, its databases, and all of its keys and channels.
 struct Selector {
   bool all_keys = false;
   std::vector<KeyPattern> keys;
   bool all_channels = false;
   std::vector<std::string> channels;  // patterns
+  // The numbers of the databases that it holds in, ascending. Nothing: it holds in all keyspaces.
+  std::optional<std::vector<uint32_t>> databases;
   bool all_commands = false;          // what `commands` begins with: +@all or -@all
   std::vector<std::string> commands;  // such as "+get" or "-@dangerous"; a later one counts more
 
@@ -35,6 +39,8 @@ struct Selector {
   std::string keys_text() const;
   std::string channels_text() const;
   std::string commands_text() const;
+  // "db=0,1" or "resetdbs"; empty if it holds in all keyspaces.
+  std::string databases_text() const;
   bool operator==(const Selector&) const = default;
 };
 

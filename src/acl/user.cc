@@ -6,6 +6,39 @@
 #include "base/glob.h"
 
 namespace flux::acl {
+namespace {
+
+// The databases that a command uses.
+enum class Reach : uint8_t { kNone, kOwn, kSelected, kAll };
+
+Reach reach_of(CommandId id) {
+  static const std::vector<Reach> kReaches = [] {
+    const uint32_t of_keys = find_category("keyspace") | find_category("read") | find_category("write");
+    std::vector<Reach> reaches;
+    for (const Command& command : commands()) {
+      const bool has_keys = (command.categories & of_keys) != 0 || command.first_key != 0;
+      reaches.push_back(has_keys && !command.name.starts_with("function") ? Reach::kOwn : Reach::kNone);
+    }
+    for (const char* const name : {"watch", "cluster|getkeysinslot", "cluster|countkeysinslot"})
+      reaches[find_command(name)] = Reach::kOwn;
+    for (const char* const name : {"flushall", "flux.backup", "flux.restore", "flux.cluster"})
+      reaches[find_command(name)] = Reach::kAll;
+    reaches[find_command("select")] = Reach::kSelected;
+    return reaches;
+  }();
+  return kReaches[id];
+}
+
+}  // namespace
+
+std::string_view Decision::database_of(const Use& use) const {
+  const Reach reach = reach_of(use.command);
+  if (reach == Reach::kAll) return "*";
+  const std::string_view name = reach == Reach::kSelected ? use.first_argument
+                                : place == 1              ? use.other_database.value_or("")
+                                                          : use.database;
+  return name == "default" ? "0" : name;
+}
 
 std::string_view prefix_of_range(std::string_view start, std::string_view end) {
   const auto [at, ignored] = std::mismatch(start.begin(), start.end(), end.begin(), end.end());
@@ -41,6 +74,9 @@ Grants::Compiled::Compiled(const Selector& selector)
   if (selector.all_commands) commands.set();
   for (const std::string& rule : selector.commands) take(rule);
   for (const KeyPattern& each : selector.keys) keys.emplace_back(each);
+  if (!selector.databases) return;
+  databases.emplace();
+  for (const uint32_t number : *selector.databases) databases->push_back(std::to_string(number));
 }
 
 // Changes the command with all of its subcommands.
@@ -77,6 +113,20 @@ bool Grants::Compiled::allows_command(const Use& use) const {
                      [&](const auto& each) { return each.first == use.command && each.second == use.first_argument; });
 }
 
+bool Grants::Compiled::allows_database(std::string_view database) const {
+  return std::ranges::contains(*databases, database == "default" ? "0" : database);
+}
+
+std::optional<size_t> Grants::Compiled::denied_database(const Use& use) const {
+  const Reach reach = databases ? reach_of(use.command) : Reach::kNone;
+  if (reach == Reach::kNone) return std::nullopt;
+  if (reach == Reach::kAll) return 0;
+  if (use.other_database && !allows_database(*use.other_database)) return 1;
+  if (use.is_in_any_database && !databases->empty()) return std::nullopt;
+  if (allows_database(reach == Reach::kSelected ? use.first_argument : use.database)) return std::nullopt;
+  return 0;
+}
+
 size_t Grants::Compiled::first_denied(const Use& use) const {
   if (all_keys) return use.keys.size();
   const auto reads_all = [](const Keys& each) { return (each.access & kReads) != 0 && each.cover({}); };
@@ -108,7 +158,7 @@ Grants::Grants(const Rules& rules) {
   selectors_.emplace_back(rules.root);
   for (const Selector& each : rules.selectors) selectors_.emplace_back(each);
   everything_ = std::any_of(selectors_.begin(), selectors_.end(), [](const Compiled& each) {
-    return each.all_keys && each.all_channels && each.commands.all();
+    return each.all_keys && each.all_channels && !each.databases && each.commands.all();
   });
   const uint32_t write = find_category("write");
   for (size_t i = 0; i < commands().size() && !a_write_; ++i) {
@@ -130,16 +180,32 @@ bool Grants::allow_reading(std::string_view key) const {
   });
 }
 
+void Grants::append_databases(std::vector<std::string>& numbers) const {
+  for (const Compiled& each : selectors_) {
+    if (each.databases) numbers.append_range(*each.databases);
+  }
+}
+
+std::vector<std::string> User::named_databases() const {
+  std::vector<std::string> numbers;
+  own_->append_databases(numbers);
+  for (const auto& role : roles_) role->append_databases(numbers);
+  return numbers;
+}
+
 void Grants::check(const Use& use, Decision& decision) const {
   for (const Compiled& each : selectors_) {
     if (!each.allows_command(use)) continue;
-    Decision found{.verdict = Verdict::kDeniedKey, .place = each.first_denied(use)};
-    if (found.place >= use.keys.size()) {
-      found = {.verdict = Verdict::kDeniedChannel, .place = each.first_denied_channel(use)};
-      if (found.place >= use.channels.size()) {
-        decision = {};
-        return;
-      }
+    Decision found;
+    if (const std::optional<size_t> database = each.denied_database(use)) {
+      found = {.verdict = Verdict::kDeniedDatabase, .place = *database};
+    } else if (const size_t key = each.first_denied(use); key < use.keys.size()) {
+      found = {.verdict = Verdict::kDeniedKey, .place = key};
+    } else if (const size_t channel = each.first_denied_channel(use); channel < use.channels.size()) {
+      found = {.verdict = Verdict::kDeniedChannel, .place = channel};
+    } else {
+      decision = {};
+      return;
     }
     if (std::tie(found.verdict, found.place) > std::tie(decision.verdict, decision.place)) decision = found;
   }

@@ -6,6 +6,7 @@
 #include <bitset>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -26,6 +27,13 @@ struct Use {
   CommandId command = kNoCommand;
   // For rules such as +select|0.
   std::string_view first_argument = {};
+  // The number or the name of the keyspace that the command runs in. Without one, a command on keys is allowed only by
+  // a selector that holds in all keyspaces. For SELECT, `first_argument` counts instead.
+  std::string_view database = {};
+  // Another one that the command uses, as MOVE does.
+  std::optional<std::string_view> other_database = {};
+  // The check is only a first one, and a later one will know the database.
+  bool is_in_any_database = false;
   // Every `key_step`-th text is a key, from the first one on.
   std::span<const std::string_view> keys = {};
   size_t key_step = 1;
@@ -43,11 +51,13 @@ struct Use {
 };
 
 // A later verdict came closer to being allowed.
-enum class Verdict : uint8_t { kAllowed, kDeniedCommand, kDeniedKey, kDeniedChannel };
+enum class Verdict : uint8_t { kAllowed, kDeniedCommand, kDeniedDatabase, kDeniedKey, kDeniedChannel };
 struct Decision {
   Verdict verdict = Verdict::kAllowed;
-  size_t place = 0;  // of what was denied, in Use::keys or Use::channels
+  size_t place = 0;  // of what was denied, in Use::keys or Use::channels; 1 for Use::other_database
   bool ok() const { return verdict == Verdict::kAllowed; }
+  // REQUIRES: the verdict is kDeniedDatabase.
+  std::string_view database_of(const Use& use) const;
 };
 
 // A text with which all keys from `start` up to `end` begin, as a part of `start`; an empty end is no bound. For
@@ -67,6 +77,8 @@ class Grants {
   bool allow_a_write() const { return a_write_; }
   // Whether some command of @read is allowed for the key.
   bool allow_reading(std::string_view key) const;
+  // Appends the databases that the selectors name.
+  void append_databases(std::vector<std::string>& numbers) const;
 
  private:
   struct Keys {
@@ -86,6 +98,9 @@ class Grants {
     void allow(CommandId id, bool on);
     void take(std::string_view rule);
     bool allows_command(const Use& use) const;
+    bool allows_database(std::string_view database) const;
+    // Returns Decision::place if one is not allowed.
+    std::optional<size_t> denied_database(const Use& use) const;
     // Returns the place of the first key that is not allowed; the number of texts if there is none.
     size_t first_denied(const Use& use) const;
     // The same for channels.
@@ -98,6 +113,7 @@ class Grants {
     std::vector<Keys> keys;
     bool all_channels;
     std::vector<std::string> channels;
+    std::optional<std::vector<std::string>> databases;  // their numbers
   };
   std::vector<Compiled> selectors_;
   bool everything_ = false;
@@ -130,6 +146,8 @@ class User {
     return own_->allow_everything() || own_->allow_reading(key) ||
            std::ranges::any_of(roles_, [key](const auto& role) { return role->allow_reading(key); });
   }
+  // The numbers of the databases that the rules of the user and of his roles name.
+  std::vector<std::string> named_databases() const;
   // Whether every check succeeds.
   bool may_everything() const { return own_->allow_everything(); }
 

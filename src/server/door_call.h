@@ -31,7 +31,7 @@ class DoorCall : public commands::TreeCall {
 
  private:
   Status admit(const commands::Command& command, commands::Arguments words) final {
-    FLUX_RETURN_IF_ERROR(principal_.check(use_of(command, words)));
+    FLUX_RETURN_IF_ERROR(principal_.check(use_in(keyspace_name(), command, words)));
     line_ = audit_command(principal_, command, words, keyspace_name());
     return {};
   }

@@ -74,7 +74,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
     if (call_.keyspace != api::kDefaultKeyspaceName)
       FLUX_RETURN_IF_ERROR(
           principal_.check({.command = acl::find_command("select"), .first_argument = call_.keyspace}));
-    FLUX_RETURN_IF_ERROR(principal_.check({.command = command()}));
+    FLUX_RETURN_IF_ERROR(principal_.check({.command = command(), .database = call_.keyspace}));
     FLUX_TRY(keyspace_, find_keyspace(admin_, call_.keyspace));
     if (const auto* const create = std::get_if<CreateIndex>(&call_.what)) return begin_create(*create);
     // Another node may have answered a change that this one has yet to learn.
@@ -91,7 +91,8 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
       search_from(search->offset);
     } else if (const auto* const verify = std::get_if<VerifyIndex>(&call_.what)) {
       const std::string_view all_keys;  // its cursor may name any of them
-      FLUX_RETURN_IF_ERROR(principal_.check({.command = command(), .keys = {&all_keys, 1}, .are_prefixes = true}));
+      FLUX_RETURN_IF_ERROR(principal_.check(
+          {.command = command(), .database = call_.keyspace, .keys = {&all_keys, 1}, .are_prefixes = true}));
       groups_->verify(verify->cursor, then(&IndexJob::answer));
     } else if (const auto* const drop = std::get_if<DropIndex>(&call_.what)) {
       drop->deletes_keys ? delete_keys() : drop_index({});
@@ -110,7 +111,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
 
   Status check_rights(const api::IndexDefinition& index) {
     const std::vector<std::string_view> prefixes(index.prefixes.begin(), index.prefixes.end());
-    return principal_.check({.command = command(), .keys = prefixes, .are_prefixes = true});
+    return principal_.check({.command = command(), .database = call_.keyspace, .keys = prefixes, .are_prefixes = true});
   }
 
   bool find_index() {

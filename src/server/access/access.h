@@ -26,7 +26,7 @@ namespace flux::server::access {
 
 // An entry of ACL LOG: refusals that differ only in time are counted together.
 struct Refusal {
-  enum class Reason : uint8_t { kLogin, kCommand, kKey, kChannel };
+  enum class Reason : uint8_t { kLogin, kCommand, kKey, kChannel, kDatabase };
   Reason reason = Reason::kLogin;
   std::string object;  // the command, the key, the channel, or the way of the login
   std::string user;

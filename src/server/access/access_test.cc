@@ -9,6 +9,7 @@
 #include "server/access/judge.h"
 #include "server/access/principal.h"
 #include "server/access/secret.h"
+#include "server/script_call.h"
 #include "server/testing/fake_users.h"
 
 namespace flux::server::access {
@@ -254,6 +255,42 @@ TEST_F(AccessTest, a_program_has_only_the_rights_of_its_sender) {
   EXPECT_FALSE(may(api::Effects{}));
   users.set("alice", rules({"on", "~*", "+get"}));
   EXPECT_FALSE(may(api::Script{.user = "alice", .bytes = "script"}));
+}
+
+TEST_F(AccessTest, each_command_of_a_request_is_judged_in_its_own_database) {
+  users.set("alice", rules({"on", "~*", "+@all", "db=1,2"}));
+  Principal principal(loop, &access, "10.0.0.1:5", "wire");
+  principal.set_certified_name("alice");
+  const api::KeyspaceRef other{.id = KeyspaceId(7), .kind = api::KeyspaceKind::kHash};
+  const auto may = [&](const std::vector<api::Command>& commands, std::string_view name = "1") {
+    return check_write(principal, {.commands = commands, .keyspace = name == "0" ? api::KeyspaceRef() : other}, name)
+        .ok();
+  };
+  const api::Command put = api::Put{.key = "k", .value = "v"}, copy = api::Copy{.source = "k", .destination = "j"};
+  EXPECT_TRUE(may({put, copy}));
+  for (const char* const name : {"0", "3", ""}) EXPECT_FALSE(may({put}, name)) << name;
+  EXPECT_TRUE(may({api::UseKeyspace{"2", other}, put}));
+  EXPECT_FALSE(may({put, api::UseKeyspace{"default", {}}, put}));
+  EXPECT_TRUE(may({api::UseKeyspace{"2", other, true}, copy}));
+  EXPECT_FALSE(may({api::UseKeyspace{"default", {}, true}, copy}));
+  EXPECT_FALSE(may({api::UseKeyspace{"1", other, true}, copy}, "0"));
+  EXPECT_FALSE(may({api::DeleteAll{}}));
+  const api::Command absent = api::Compare{.key = "k", .condition = api::Condition::kIfAbsent, .skips = 1};
+  const std::vector<api::Command> back_and_forth = {absent, put, api::UseKeyspace{"default", {}},
+                                                    api::UseKeyspace{"1", other}, put};
+  EXPECT_TRUE(may(back_and_forth));
+  EXPECT_FALSE(may({absent, api::UseKeyspace{"2", other}, put}));
+  EXPECT_FALSE(check_write(principal, {.commands = back_and_forth, .keyspace = other, .branches = {3, 1}}, "1").ok());
+  const auto script_in = [](std::string_view keyspace) {
+    return write_fields(
+        ScriptRequest{.sha = "sha", .text = "text", .call = {.keyspace = keyspace, .keys = {}, .arguments = {}}});
+  };
+  EXPECT_TRUE(may({api::Script{.user = "alice", .bytes = script_in("1")}}));
+  EXPECT_FALSE(may({api::Script{.user = "alice", .bytes = script_in("2")}}));
+  const std::string_view key = "k";
+  const api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}}, .keyspace = other};
+  EXPECT_TRUE(check_read(principal, read, "2").ok());
+  EXPECT_FALSE(check_read(principal, read, "3").ok() || check_read(principal, {.what = read.what}).ok());
 }
 
 TEST(UserTable, rules_of_a_later_version_allow_nothing) {

@@ -30,6 +30,11 @@ Status check_keyspace(Principal& principal, api::KeyspaceRef keyspace, std::stri
   return keyspace.is_default() ? Status() : principal.check({.command = id<"select">(), .first_argument = name});
 }
 
+// Empty if the name is not known.
+std::string_view database_of(api::KeyspaceRef keyspace, std::string_view name) {
+  return keyspace.is_default() ? api::kDefaultKeyspaceName : name;
+}
+
 // Only an operator gets as far as the error for a number without a row.
 acl::CommandId command_of_row(uint16_t number) {
   const types::Row* const row = types::find_row(number);
@@ -70,6 +75,8 @@ acl::CommandId command_of(const api::Query& query) {
       return id<"dump">();
     case api::Aspect::kUse:
       return id<"object|idletime">();
+    case api::Aspect::kIsDocument:
+      return id<"type">();
     case api::Aspect::kEncoding:
       return id<"object|encoding">();
     case api::Aspect::kMemory:
@@ -118,19 +125,23 @@ std::optional<ScriptCall> call_of(const api::Script& script) {
 }
 
 // The leader judges each command that the script calls, by the rules of its user.
-Status check_script(Principal& principal, const api::Script& script) {
+Status check_script(Principal& principal, const api::Script& script, std::string_view database) {
   const AccountPtr account = principal.account();
   if (account != nullptr && script.bytes.empty()) return {};
   if (account != nullptr && script.user != principal.name()) {
     return {ErrorCode::kPermissionDenied, "a script runs with the rights of the user who sends it"};
   }
-  if (const std::optional<ScriptCall> call = call_of(script); call && call->is_function) {
-    return principal.check({.command = call->is_read_only ? id<"fcall_ro">() : id<"fcall">()});
+  const std::optional<ScriptCall> call = call_of(script);
+  // The commands of the script are judged in the keyspace that it names.
+  if (account != nullptr && call && call->keyspace != database && !account->user.named_databases().empty())
+    return {ErrorCode::kPermissionDenied, "the script names another keyspace than its request"};
+  if (call && call->is_function) {
+    return principal.check({.command = call->is_read_only ? id<"fcall_ro">() : id<"fcall">(), .database = database});
   }
   for (const acl::CommandId way : {id<"evalsha">(), id<"eval_ro">(), id<"evalsha_ro">()}) {
-    if (account != nullptr && account->user.may({.command = way})) return {};
+    if (account != nullptr && account->user.may({.command = way, .database = database})) return {};
   }
-  return principal.check({.command = id<"eval">()});
+  return principal.check({.command = id<"eval">(), .database = database});
 }
 
 using Commands = absl::InlinedVector<acl::CommandId, 6>;
@@ -214,9 +225,16 @@ Status check_any(Principal& principal, const acl::Use& use, const Commands& othe
   return principal.check(use);
 }
 
-Status check_command(Principal& principal, const api::Command& command) {
+// The names of the keyspaces of a command, as the commands before it in its request have chosen them.
+struct Databases {
+  std::string_view name;
+  std::optional<std::string_view> of_destination = {};
+};
+
+Status check_command(Principal& principal, const api::Command& command, const Databases& in) {
   const auto one = [&](acl::CommandId of, std::string_view key, uint8_t access = acl::Use::kAsListed) {
-    return check_any(principal, {.command = of, .keys = {&key, 1}, .access = access}, commands_like(command));
+    return check_any(principal, {.command = of, .database = in.name, .keys = {&key, 1}, .access = access},
+                     commands_like(command));
   };
   return std::visit(
       Overloaded{
@@ -235,17 +253,23 @@ Status check_command(Principal& principal, const api::Command& command) {
           },
           [&](const api::Copy& c) {
             const std::array keys = {c.source, c.destination};
-            return check_any(principal, {.command = c.remove_source ? id<"rename">() : id<"copy">(), .keys = keys},
+            return check_any(principal,
+                             {.command = c.remove_source ? id<"rename">() : id<"copy">(),
+                              .database = in.name,
+                              .other_database = in.of_destination,
+                              .keys = keys},
                              commands_like(command));
           },
           [&](const api::Compare& c) {
             return c.condition == api::Condition::kAlways ? Status() : one(id<"exists">(), c.key);
           },
           [&](const api::Look& c) {
-            return check_any(
-                principal,
-                {.command = command_of(c.query), .keys = {&c.key, 1}, .reads_any_key = reads_any_key(c.query)},
-                commands_like(command));
+            return check_any(principal,
+                             {.command = command_of(c.query),
+                              .database = in.name,
+                              .keys = {&c.key, 1},
+                              .reads_any_key = reads_any_key(c.query)},
+                             commands_like(command));
           },
           [&](const api::HashPut& c) { return one(c.only_new ? id<"hsetnx">() : id<"hset">(), c.key); },
           [&](const api::HashDelete& c) { return one(id<"hdel">(), c.key); },
@@ -256,22 +280,23 @@ Status check_command(Principal& principal, const api::Command& command) {
             const api::CommandScope scope = api::scope_of(command);
             std::vector<std::string_view> keys;
             for (const api::KeyAccess& each : scope.keys()) keys.push_back(each.key);
-            return principal.check({.command = id<"bitop">(), .keys = keys});
+            return principal.check({.command = id<"bitop">(), .database = in.name, .keys = keys});
           },
           [&](const api::Operation& c) {
             FLUX_TRY(const api::Strings keys, api::read_strings(c.keys, api::kCommandsPerRequestMax));
             return principal.check({.command = command_of_row(c.number),
+                                    .database = in.name,
                                     .keys = keys,
                                     .access = access_of_row(c.number),
                                     .reads_any_key = c.has(api::Operation::kReadsAnyKey)});
           },
           [&](const api::DeleteAll&) { return principal.check({.command = id<"flushall">()}); },
           [&](const api::DeleteRange&) {
-            return check_any(principal, {.command = id<"flushdb">()}, {id<"flushall">()});
+            return check_any(principal, {.command = id<"flushdb">(), .database = in.name}, {id<"flushall">()});
           },
           [&](const api::OpenSession&) { return principal.check_session(); },
           [&](const api::CloseSession&) { return principal.check_session(); },
-          [&](const api::Script& c) { return check_script(principal, c); },
+          [&](const api::Script& c) { return check_script(principal, c, in.name); },
           [&](const api::KillScript&) {
             return check_any(principal, {.command = id<"script|kill">()}, {id<"function|kill">()});
           },
@@ -288,6 +313,18 @@ Status check_command(Principal& principal, const api::Command& command) {
       command);
 }
 
+// Whether the keyspace of a command may depend on the outcome of a comparison.
+bool may_skip_keyspace(const api::WriteRequest& request) {
+  size_t skipped = 0;
+  for (const api::Command& command : request.commands) {
+    if (std::holds_alternative<api::UseKeyspace>(command) && (skipped > 0 || request.branches.otherwise > 0))
+      return true;
+    const auto* const compare = std::get_if<api::Compare>(&command);
+    skipped = std::max<size_t>(skipped > 0 ? skipped - 1 : 0, compare != nullptr ? compare->skips : 0);
+  }
+  return false;
+}
+
 // A text with which all keys of a scan begin. The keys of a hash keyspace have no order that a client could use.
 std::string_view prefix_of(const api::ScanRequest& scan, api::KeyspaceRef keyspace) {
   const std::string before = api::keyspace_prefix(keyspace);
@@ -302,42 +339,57 @@ Status check_write(Principal& principal, const api::WriteRequest& request, std::
   const AccountPtr& account = principal.account();
   if (account != nullptr && account->user.may_everything()) return {};
   FLUX_RETURN_IF_ERROR(check_keyspace(principal, request.keyspace, keyspace));
-  for (const api::Command& command : request.commands) FLUX_RETURN_IF_ERROR(check_command(principal, command));
+  if (account != nullptr && may_skip_keyspace(request) && !account->user.named_databases().empty())
+    return {ErrorCode::kPermissionDenied, "a request of this user cannot choose its keyspace by a comparison"};
+  Databases in{.name = database_of(request.keyspace, keyspace)};
+  for (const api::Command& command : request.commands) {
+    FLUX_RETURN_IF_ERROR(check_command(principal, command, in));
+    in.of_destination.reset();
+    const auto* const use = std::get_if<api::UseKeyspace>(&command);
+    if (use != nullptr && use->is_for_destination) in.of_destination = database_of(use->keyspace, use->name);
+    if (use != nullptr && !use->is_for_destination) in.name = database_of(use->keyspace, use->name);
+  }
   return {};
 }
 
-Status check_get(Principal& principal, std::span<const std::string_view> keys, bool is_batch) {
-  if (is_batch) return check_any(principal, {.command = id<"mget">(), .keys = keys}, {id<"get">()});
-  return principal.check({.command = id<"get">(), .keys = keys});
+Status check_get(Principal& principal, std::string_view keyspace, std::span<const std::string_view> keys,
+                 bool is_batch) {
+  const std::string_view database = keyspace.empty() ? api::kDefaultKeyspaceName : keyspace;
+  if (is_batch)
+    return check_any(principal, {.command = id<"mget">(), .database = database, .keys = keys}, {id<"get">()});
+  return principal.check({.command = id<"get">(), .database = database, .keys = keys});
 }
 
 Status check_listing(Principal& principal, const api::ReadRequest& request, std::string_view keyspace) {
   FLUX_RETURN_IF_ERROR(check_keyspace(principal, request.keyspace, keyspace));
+  const std::string_view database = database_of(request.keyspace, keyspace);
   if (std::holds_alternative<api::RandomKeyRequest>(request.what))
-    return principal.check({.command = id<"randomkey">()});
+    return principal.check({.command = id<"randomkey">(), .database = database});
   const auto* const scan = std::get_if<api::ScanRequest>(&request.what);
   if (scan == nullptr || scan->values) return invalid_argument("the read lists no keys, or their values, too");
-  return check_any(principal, {.command = id<"scan">()}, {id<"keys">()});
+  return check_any(principal, {.command = id<"scan">(), .database = database}, {id<"keys">()});
 }
 
 Status check_script_read(Principal& principal, const api::ReadRequest& request, std::string_view) {
   const auto* const get = std::get_if<api::GetRequest>(&request.what);
   if (get == nullptr) return invalid_argument("scripts are read by their SHA-1");
   if (request.keyspace == api::kLibrariesKeyspace) {
-    return check_any(principal, {.command = id<"function|list">()},
+    return check_any(principal, {.command = id<"function|list">(), .is_in_any_database = true},
                      {id<"fcall">(), id<"fcall_ro">(), id<"function|dump">(), id<"function|stats">()});
   }
   if (!request.keyspace.is_default()) return invalid_argument("scripts have no keyspace");
   if (!get->values) return principal.check({.command = id<"script|exists">()});
-  return check_any(principal, {.command = id<"evalsha">()}, {id<"evalsha_ro">()});
+  return check_any(principal, {.command = id<"evalsha">(), .is_in_any_database = true}, {id<"evalsha_ro">()});
 }
 
 Status check_read(Principal& principal, const api::ReadRequest& request, std::string_view keyspace) {
   const AccountPtr& account = principal.account();
   if (account != nullptr && account->user.may_everything()) return {};
   FLUX_RETURN_IF_ERROR(check_keyspace(principal, request.keyspace, keyspace));
+  const std::string_view database = database_of(request.keyspace, keyspace);
   const auto all = [&](acl::CommandId of, std::string_view prefix) {
-    return principal.check({.command = of, .keys = {&prefix, 1}, .access = acl::kReads, .are_prefixes = true});
+    return principal.check(
+        {.command = of, .database = database, .keys = {&prefix, 1}, .access = acl::kReads, .are_prefixes = true});
   };
   return std::visit(
       Overloaded{
@@ -345,11 +397,13 @@ Status check_read(Principal& principal, const api::ReadRequest& request, std::st
             const api::Aspect aspect = get.wanted().aspect;
             const acl::CommandId of =
                 aspect == api::Aspect::kString && get.keys.size() != 1 ? id<"mget">() : command_of(get.wanted());
-            return check_any(principal, {.command = of, .keys = get.keys, .reads_any_key = reads_any_key(get.wanted())},
-                             commands_like(get.wanted()));
+            return check_any(
+                principal,
+                {.command = of, .database = database, .keys = get.keys, .reads_any_key = reads_any_key(get.wanted())},
+                commands_like(get.wanted()));
           },
           [&](const api::ScanRequest& scan) { return all(id<"flux.scan">(), prefix_of(scan, request.keyspace)); },
-          [&](const api::CountRequest&) { return principal.check({.command = id<"dbsize">()}); },
+          [&](const api::CountRequest&) { return principal.check({.command = id<"dbsize">(), .database = database}); },
           [&](const api::RandomKeyRequest&) { return all(id<"randomkey">(), {}); },
           [&](const api::FeedRequest& feed) { return all(id<"flux.watch">(), feed.prefix); },
           [&](const api::IndexRequest&) { return principal.check({.command = id<"flux.cluster">()}); },

@@ -14,7 +14,8 @@ Status check_write(Principal& principal, const api::WriteRequest& request, std::
 Status check_read(Principal& principal, const api::ReadRequest& request, std::string_view keyspace = {});
 // For a door that knows that its client has asked for GET or MGET. The two functions above also take the right to
 // any command that shows as much.
-Status check_get(Principal& principal, std::span<const std::string_view> keys, bool is_batch = false);
+Status check_get(Principal& principal, std::string_view keyspace, std::span<const std::string_view> keys,
+                 bool is_batch = false);
 // For a read that lists keys without values, if its answer will have only those that the user may read.
 Status check_listing(Principal& principal, const api::ReadRequest& request, std::string_view keyspace);
 // For a read of loaded scripts. A user gets the text of a script if they know its SHA-1 and may run it.

@@ -104,15 +104,26 @@ Status Principal::check(const acl::Use& use, std::string_view action) {
   if (decision.ok()) return {};
   const std::string_view command = acl::commands()[use.command].name;
   const bool is_key = decision.verdict == acl::Verdict::kDeniedKey;
+  const bool is_database = decision.verdict == acl::Verdict::kDeniedDatabase;
   if (access_ != nullptr && !is_only_trying_) {
-    access_->note_refusal({.reason = is_key ? Refusal::Reason::kKey : Refusal::Reason::kCommand,
-                           .object = std::string(is_key ? use.keys[decision.place] : command),
+    using enum Refusal::Reason;
+    const std::string_view object = is_key        ? use.keys[decision.place]
+                                    : is_database ? decision.database_of(use)
+                                                  : command;
+    access_->note_refusal({.reason = is_key        ? kKey
+                                     : is_database ? kDatabase
+                                                   : kCommand,
+                           .object = std::string(object),
                            .user = name_,
                            .client = details(),
                            .when = loop_->now()});
   }
   if (!is_only_trying_) audit_refusal(command, action);
   if (proof_ == Proof::kNone) return {ErrorCode::kUnauthenticated, "log in first: this needs more rights"};
+  if (is_database) {
+    return {ErrorCode::kPermissionDenied,
+            fmt::format("the user '{}' may not use '{}' in this database", api::key_text(name_), command)};
+  }
   return {ErrorCode::kPermissionDenied,
           is_key ? fmt::format("the user '{}' may not use this key with '{}'", api::key_text(name_), command)
                  : fmt::format("the user '{}' has no permission for '{}'", api::key_text(name_), command)};

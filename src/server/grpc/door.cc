@@ -13,7 +13,8 @@ namespace {
 bool pass_gate(rpc::Call& call, const Policy& policy) {
   CallContext& context = context_of(call);
   context.policy = &policy;
-  if (const Status right = check_right(policy, *context.principal); !right.ok()) return fail(call, right), false;
+  if (const Status right = check_right(policy, *context.principal, {.is_in_any_database = true}); !right.ok())
+    return fail(call, right), false;
   context.line = begin_line(policy.audit, *context.principal);
   return true;
 }

@@ -81,8 +81,9 @@ void put(const proto::PutRequest& request, const LoopServices& services, const C
 }
 
 // Fails the call otherwise.
-bool may_get(rpc::Call& call, std::span<const std::string_view> keys, bool is_batch = false) {
-  const Status status = access::check_get(*context_of(call).principal, keys, is_batch);
+bool may_get(rpc::Call& call, std::string_view keyspace, std::span<const std::string_view> keys,
+             bool is_batch = false) {
+  const Status status = access::check_get(*context_of(call).principal, keyspace, keys, is_batch);
   if (!status.ok()) fail(call, status);
   return status.ok();
 }
@@ -95,7 +96,7 @@ void get(const proto::GetRequest& request, const LoopServices& services, const C
   const std::string_view key = request.key();
   api::ReadRequest read{.what = api::GetRequest{.keys = {&key, 1}}, .keyspace = *keyspace};
   level->set_in(read);
-  if (!may_get(*call, {&key, 1}) || !prepare(*call, read, request.keyspace())) return;
+  if (!may_get(*call, request.keyspace(), {&key, 1}) || !prepare(*call, read, request.keyspace())) return;
   services.kv->read(read, [call](const api::ReadReply& reply) {
     context_of(*call).timer.set_stages(reply.stages);
     if (!reply.status.ok()) return fail(*call, reply.status);
@@ -141,7 +142,7 @@ void batch_get(const proto::BatchGetRequest& request, const LoopServices& servic
   if (keys.empty()) return fail(*call, invalid_argument("there are no keys in the request"));
   api::ReadRequest read{.what = api::GetRequest{.keys = keys}, .keyspace = *keyspace};
   level->set_in(read);
-  if (!may_get(*call, keys, true) || !prepare(*call, read, request.keyspace())) return;
+  if (!may_get(*call, request.keyspace(), keys, true) || !prepare(*call, read, request.keyspace())) return;
   services.kv->read(read, [call](const api::ReadReply& reply) {
     context_of(*call).timer.set_stages(reply.stages);
     if (!reply.status.ok()) return fail(*call, reply.status);
@@ -252,7 +253,7 @@ void transact(const proto::TxnRequest& request, const LoopServices& services, co
       Result<api::Command> command = command_of(operation);
       if (!command.ok()) return fail(*call, command.status());
       const std::string_view key = key_of(operation);
-      if (operation.has_get() && !may_get(*call, {&key, 1})) return;
+      if (operation.has_get() && !may_get(*call, request.keyspace(), {&key, 1})) return;
       commands.push_back(std::move(command).value());
     }
   }
@@ -434,8 +435,13 @@ bool may_read(const Scan& scan) {
   static const acl::CommandId kScan = acl::find_command("flux.scan");
   static const acl::CommandId kSelect = acl::find_command("select");
   const std::string_view common = scan.common;
+  const std::string_view database = scan.list.keyspace.is_default() ? api::kDefaultKeyspaceName : scan.keyspace;
   return (scan.list.keyspace.is_default() || may(*scan.call, {.command = kSelect, .first_argument = scan.keyspace})) &&
-         may(*scan.call, {.command = kScan, .keys = {&common, 1}, .access = acl::kReads, .are_prefixes = true});
+         may(*scan.call, {.command = kScan,
+                          .database = database,
+                          .keys = {&common, 1},
+                          .access = acl::kReads,
+                          .are_prefixes = true});
 }
 
 void read_page(const std::shared_ptr<Scan>& scan) {

@@ -92,7 +92,9 @@ Result<bool> send_value(SlotScan& scan, std::string_view key, const api::ReadRep
   // FLUX.SCAN shows only the values of strings.
   if (reply.status.ok() && reply.items[0].found && reply.items[0].type != api::ValueType::kString) {
     FLUX_RETURN_IF_ERROR(
-        context_of(*scan.call).principal->check({.command = acl::find_command("dump"), .keys = {&key, 1}}));
+        context_of(*scan.call)
+            .principal->check(
+                {.command = acl::find_command("dump"), .database = api::kDefaultKeyspaceName, .keys = {&key, 1}}));
   }
   if (scan.pieces) return send_piece(scan, key, reply);
   if (reply.status.code() == ErrorCode::kTooLarge) return scan.pieces.emplace(), false;
@@ -192,7 +194,11 @@ void read_slots_page(const std::shared_ptr<SlotScan>& scan) {
   // The user may have lost this right since the page before.
   static const acl::CommandId kScanCommand = acl::find_command("flux.scan");
   const std::string_view all;
-  if (!may(*scan->call, {.command = kScanCommand, .keys = {&all, 1}, .access = acl::kReads, .are_prefixes = true}))
+  if (!may(*scan->call, {.command = kScanCommand,
+                         .database = api::kDefaultKeyspaceName,
+                         .keys = {&all, 1},
+                         .access = acl::kReads,
+                         .are_prefixes = true}))
     return;
   list_page(
       scan->kv, scan->list,

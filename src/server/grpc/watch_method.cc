@@ -28,8 +28,13 @@ bool may_read(const Watch& watch) {
   static const acl::CommandId kWatch = acl::find_command("flux.watch");
   static const acl::CommandId kSelect = acl::find_command("select");
   const std::string_view prefix = watch.prefix;
+  const std::string_view database = watch.ref.is_default() ? api::kDefaultKeyspaceName : watch.keyspace;
   return (watch.ref.is_default() || may(*watch.call, {.command = kSelect, .first_argument = watch.keyspace})) &&
-         may(*watch.call, {.command = kWatch, .keys = {&prefix, 1}, .access = acl::kReads, .are_prefixes = true});
+         may(*watch.call, {.command = kWatch,
+                           .database = database,
+                           .keys = {&prefix, 1},
+                           .access = acl::kReads,
+                           .are_prefixes = true});
 }
 
 void set_element_edit(proto::ElementEdit& out, const ElementEdit& edit) {

@@ -438,7 +438,9 @@ Status check_rights(const Operation* operation, const Request& request, access::
   if (!keyspace.empty() && keyspace != api::kDefaultKeyspaceName) {
     FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("select"), .first_argument = keyspace}));
   }
-  acl::Use use;
+  acl::Use use{.database = keyspace.empty() ? api::kDefaultKeyspaceName : keyspace};
+  // The body of a gateway's form may name another keyspace, and a node judges the write.
+  use.is_in_any_database = operation->path == kFormsPath && operation->method != "GET";
   if (const size_t brace = operation->path.find('{'); brace != std::string::npos) {
     const std::string_view rest = std::string_view(request.path).substr(brace);
     use.first_argument = rest.substr(0, rest.find('/'));
@@ -454,7 +456,8 @@ Status check_rights(const Operation* operation, const Request& request, access::
   if (request.key || watches_key || use.are_prefixes) use.keys = {&key, 1};
   if (policy.right.is("set")) use.access = acl::kWrites;
   if (request.key && request.query.contains("at")) {
-    FLUX_RETURN_IF_ERROR(principal.check({.command = acl::find_command("flux.watch"), .keys = use.keys}));
+    FLUX_RETURN_IF_ERROR(
+        principal.check({.command = acl::find_command("flux.watch"), .database = use.database, .keys = use.keys}));
   }
   return check_right(policy, principal, use);
 }

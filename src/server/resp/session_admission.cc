@@ -86,7 +86,8 @@ bool check_subscriber(Session& session) {
 bool check_rights(Session& session, Arguments arguments) {
   const access::AccountPtr& account = session.principal().account();
   if (account != nullptr && account->user.may_everything()) return true;
-  const acl::Use use = use_of(session.command(), arguments);
+  const std::string_view queued = session.is_queuing() ? session.transaction().selected() : std::string_view();
+  const acl::Use use = use_in(queued.empty() ? session.keyspace_name() : queued, session.command(), arguments);
   const acl::Command& rule = acl::commands()[use.command];
   if (rule.is_free) return true;
   if (account == nullptr) {
@@ -105,6 +106,10 @@ bool check_rights(Session& session, Arguments arguments) {
     reason = Reason::kKey;
     object = use.keys[decision.place];
     error = "NOPERM this user has no permissions to access one of the keys used as arguments";
+  } else if (decision.verdict == acl::Verdict::kDeniedDatabase) {
+    reason = Reason::kDatabase;
+    object = decision.database_of(use);
+    error = "NOPERM No permissions to access database";
   } else if (decision.verdict == acl::Verdict::kDeniedChannel) {
     reason = Reason::kChannel;
     object = use.channels[decision.place];

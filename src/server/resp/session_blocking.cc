@@ -16,7 +16,7 @@ void Blocking::begin(Session& session, const types::Row& row, Arguments argument
   session.in_turn(Wait::kBlockingCommand, [this, &session, call = std::move(call),
                                            &blocking = session.command()](PendingReply pending) mutable {
     const auto check_rights = [this, &session, &blocking] {
-      return session.principal().check(use_of(blocking, blocked_->words()));
+      return session.principal().check(use_in(session.keyspace_name(), blocking, blocked_->words()));
     };
     session.replies().at(pending.slot()).claim.reset();  // the wait may last for ever
     auto done = [this, self = std::move(pending), &blocking](const BlockingCall::Outcome& outcome) mutable {

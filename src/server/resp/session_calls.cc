@@ -16,7 +16,8 @@ bool CallLink::may_fetch_value(std::string_view key) {
   static const acl::CommandId kGet = acl::find_command("get");
   if (session_.principal().caller() == nullptr) return true;
   const access::AccountPtr& account = session_.principal().account();
-  return account == nullptr || account->user.may({.command = kGet, .keys = {&key, 1}});
+  return account == nullptr ||
+         account->user.may({.command = kGet, .database = session_.keyspace_name(), .keys = {&key, 1}});
 }
 
 bool CallLink::is_subscriber() { return session_.is_subscriber(); }
@@ -27,7 +28,8 @@ void CallLink::wait_for_element(const types::Row& row, Arguments arguments) {
 
 // Later requests wait, so that a connection searches one feed at a time.
 void CallLink::read_as_of(std::string_view key, std::string_view at) {
-  const Status allowed = session_.principal().check({.command = acl::find_command("flux.watch"), .keys = {&key, 1}});
+  const Status allowed = session_.principal().check(
+      {.command = acl::find_command("flux.watch"), .database = session_.keyspace_name(), .keys = {&key, 1}});
   if (!allowed.ok()) return session_.reply([&](Reply& reply) { reply.error(allowed); });
   SessionContext& context = session_.context();
   server::read_as_of({.loop = &context.loop, .kv = &session_.kv(), .admin = &context.admin, .feeds = context.feeds},

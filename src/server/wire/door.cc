@@ -326,8 +326,21 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (login == nullptr) return no_such_login();
     const api::AdminService* const admin = here.services.admin;
     if (admin != nullptr) FLUX_RETURN_IF_ERROR(admin->check_not_reserved(request.keyspace));
-    const bool is_its_name = !keyspace.empty() && admin != nullptr && admin->keyspace(keyspace) == request.keyspace;
-    return check(login->principal, request, is_its_name ? keyspace : std::string_view());
+    return check(login->principal, request, name_of(here, *login, request.keyspace, keyspace));
+  }
+
+  // Returns the name of a keyspace for a check of rights, or nothing. Only a gateway claims one, so the databases that
+  // the user's rules name are tried, too.
+  static std::string name_of(const PerLoop& here, Login& login, api::KeyspaceRef keyspace, std::string_view claimed) {
+    const api::AdminService* const admin = here.services.admin;
+    const access::AccountPtr& account = login.principal.account();
+    if (keyspace.is_default()) return std::string(api::kDefaultKeyspaceName);
+    if (admin == nullptr || account == nullptr || account->user.may_everything()) return {};
+    if (!claimed.empty() && admin->keyspace(claimed) == keyspace) return std::string(claimed);
+    for (std::string& database : account->user.named_databases()) {
+      if (admin->keyspace(database) == keyspace) return std::move(database);
+    }
+    return {};
   }
 
   // Failed logins delay the next ones from the same address. For a gateway that must be the address of its client, or
@@ -488,7 +501,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
         return answer_read(here, call, {.status = std::move(refusal)});
       }
       return read_visible_keys(
-          *here.kv, login->principal.account(), request,
+          *here.kv, login->principal.account(), request, name_of(here, *login, request.keyspace, keyspace),
           [this, &here, call = std::move(call)](const api::ReadReply& reply) { answer_read(here, call, reply); });
     }
     if (const auto* feed = std::get_if<api::FeedRequest>(&request.what); feed != nullptr && feed->keys_only) {

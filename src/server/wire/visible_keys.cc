@@ -16,6 +16,7 @@ constexpr int kRandomDrawsMax = 100;
 struct Listing {
   api::KvService& kv;
   access::AccountPtr account;
+  std::string database;
   api::ReadRequest request;  // its scan points into `start` and `end`
   api::ReadDone done;
   std::string start = {};
@@ -29,7 +30,8 @@ struct Listing {
     std::vector<api::Item> shown;
     for (const api::Item& item : items) {
       const auto may_see = [&](acl::CommandId command) {
-        return account->user.may({.command = command, .keys = {&item.key, 1}, .access = acl::kReads});
+        return account->user.may(
+            {.command = command, .database = database, .keys = {&item.key, 1}, .access = acl::kReads});
       };
       if (shown.size() < keys_max && std::ranges::any_of(kCommands, may_see)) shown.push_back(item);
     }
@@ -70,10 +72,11 @@ void list_on(const std::shared_ptr<Listing>& listing) {
 }  // namespace
 
 void read_visible_keys(api::KvService& kv, access::AccountPtr account, const api::ReadRequest& request,
-                       api::ReadDone done) {
+                       std::string database, api::ReadDone done) {
   const auto listing = std::make_shared<Listing>(Listing{
       .kv = kv,
       .account = std::move(account),
+      .database = std::move(database),
       .request = {.what = request.what, .keyspace = request.keyspace, .consistency = api::Consistency::kLinearizable},
       .done = std::move(done)});
   if (auto* const scan = std::get_if<api::ScanRequest>(&listing->request.what)) {

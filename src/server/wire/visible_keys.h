@@ -9,6 +9,6 @@ namespace flux::server::wire {
 
 // REQUIRES: access::check_listing() has allowed the request.
 void read_visible_keys(api::KvService& kv, access::AccountPtr account, const api::ReadRequest& request,
-                       api::ReadDone done);
+                       std::string database, api::ReadDone done);
 
 }  // namespace flux::server::wire

@@ -147,7 +147,11 @@ struct SlotWalk {
       at.count += page.items.size();
       if (at.listing) {
         for (const api::Item& item : page.items) {
-          if (!at.account->user.may({.command = at.command, .keys = {&item.key, 1}, .access = acl::kReads})) continue;
+          if (!at.account->user.may({.command = at.command,
+                                     .database = api::kDefaultKeyspaceName,
+                                     .keys = {&item.key, 1},
+                                     .access = acl::kReads}))
+            continue;
           at.found.emplace_back(item.key);
           --at.wanted;
         }

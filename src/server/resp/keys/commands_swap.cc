@@ -72,6 +72,8 @@ bool may_swap(Session& session, Arguments databases) {
   const std::string_view all_keys;
   const auto may_use = [&](std::string_view name) {
     return account->user.may({.command = acl::find_command(name),
+                              .database = databases[0],
+                              .other_database = databases[1],
                               .keys = {&all_keys, 1},
                               .access = acl::kReads | acl::kWrites,
                               .are_prefixes = true});

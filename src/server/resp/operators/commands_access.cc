@@ -54,8 +54,8 @@ void acl_deluser(Session& session, Arguments arguments) {
 }
 
 void acl_dryrun(Session& session, Arguments arguments) {
-  const Result<std::string> denial =
-      dry_run(command_table(), *session.context().access->table(), arguments[0], arguments.subspan(1));
+  const Result<std::string> denial = dry_run(command_table(), *session.context().access->table(), arguments[0],
+                                             arguments.subspan(1), session.keyspace_name());
   if (!denial.ok()) return session.reply_error("ERR " + denial.status().message());
   session.reply([&](Reply& reply) { denial->empty() ? reply.ok() : reply.bulk(*denial); });
 }
@@ -83,6 +83,9 @@ void describe_selector(Reply& reply, const acl::Selector& selector) {
   reply.bulk(selector.keys_text());
   reply.bulk("channels");
   reply.bulk(selector.channels_text());
+  if (!selector.databases) return;
+  reply.bulk("databases");
+  reply.bulk(selector.databases->empty() ? "" : selector.databases_text());
 }
 
 void acl_getuser(Session& session, Arguments arguments) {
@@ -93,7 +96,7 @@ void acl_getuser(Session& session, Arguments arguments) {
     std::vector<std::string> flags = {rules.on ? "on" : "off"};
     if (rules.nopass) flags.emplace_back("nopass");
     for (const std::string& role : rules.roles) flags.push_back("as:" + role);
-    reply.map(6);
+    reply.map(rules.root.databases ? 7 : 6);
     reply.bulk("flags");
     reply.set(flags.size());
     for (const std::string& flag : flags) reply.bulk(flag);
@@ -104,7 +107,7 @@ void acl_getuser(Session& session, Arguments arguments) {
     reply.bulk("selectors");
     reply.array(rules.selectors.size());
     for (const acl::Selector& selector : rules.selectors) {
-      reply.map(3);
+      reply.map(selector.databases ? 4 : 3);
       describe_selector(reply, selector);
     }
   });
@@ -126,7 +129,7 @@ void acl_log(Session& session, Arguments arguments) {
   refusals.resize(std::min(count, refusals.size()));
   const MonoTime now = session.context().loop.now();
   session.reply([&](Reply& reply) {
-    constexpr std::string_view kReasons[] = {"auth", "command", "key", "channel"};
+    constexpr std::string_view kReasons[] = {"auth", "command", "key", "channel", "database"};
     reply.array(refusals.size());
     for (const access::Refusal& each : refusals) {
       reply.map(7);

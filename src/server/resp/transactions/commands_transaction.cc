@@ -24,6 +24,7 @@ using commands::StepFormat;
 
 std::string_view denial_in_transaction(acl::Verdict verdict) {
   if (verdict == acl::Verdict::kDeniedCommand) return "execute the command or subcommand";
+  if (verdict == acl::Verdict::kDeniedDatabase) return "access the database";
   if (verdict == acl::Verdict::kDeniedKey) return "touch the specified keys";
   return "access one of the channels used as arguments";
 }
@@ -151,7 +152,8 @@ class Execution final : private commands::ProgramCall {
     const SessionContext& context = session_->context();
     const access::AccountPtr& account = session_->account();
     const bool may_run =
-        context.proxy == nullptr || (account != nullptr && account->user.may({.command = acl::find_command("eval")}));
+        context.proxy == nullptr || (account != nullptr && account->user.may({.command = acl::find_command("eval"),
+                                                                              .database = session_->keyspace_name()}));
     if (!may_run || context.admin.cluster_version() < kVersion2) last_write_ = nullptr;
   }
 
@@ -227,7 +229,7 @@ class Execution final : private commands::ProgramCall {
   bool is_still_allowed(const Command& planned, Arguments arguments) {
     const access::AccountPtr& account = session_->account();
     if (account != nullptr && account->user.may_everything()) return true;
-    const acl::Use wanted = use_of(planned, arguments);
+    const acl::Use wanted = use_in(selected_name_, planned, arguments);
     const acl::Verdict verdict =
         account != nullptr ? account->user.check(wanted).verdict : acl::Verdict::kDeniedCommand;
     if (verdict == acl::Verdict::kAllowed || acl::commands()[wanted.command].is_free) return true;

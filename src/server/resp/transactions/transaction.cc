@@ -12,6 +12,7 @@ void Transaction::watch(api::KeyspaceRef keyspace, std::string_view key, Seen se
 
 void Transaction::add(const Command& command, Arguments arguments, ScriptPtr script) {
   other_bytes_ += sizeof(Queued) + (script != nullptr ? script->text.size() : 0);
+  if (command.selects) selected_ = arguments[1];
   queue_.push_back(
       {.command = &command, .script = std::move(script), .first = ends_.size(), .count = arguments.size()});
   for (const std::string_view word : arguments) {

@@ -38,6 +38,8 @@ class Transaction {
 
   void add(const Command& command, Arguments arguments, ScriptPtr script);
   const std::vector<Queued>& queue() const { return queue_; }
+  // The database of the last SELECT in the queue; empty if there is none.
+  std::string_view selected() const { return selected_; }
   // Completes the touch of the EXEC.
   void add_to(Touch& touch) const {
     for (const Queued& each : queue_) {
@@ -71,6 +73,7 @@ class Transaction {
   std::vector<uint32_t> ends_;  // the end of each in words_
   size_t other_bytes_ = 0;      // watched keys and scripts
   std::vector<std::string_view> views_;
+  std::string selected_;
 };
 
 // --- commands_transaction.cc -----------------------------------------------------------------------------------------
