@@ -136,6 +136,23 @@ Result<uint64_t> Comparison::compare_all() {
   return compared;
 }
 
+Status Comparison::compare_surplus(uint64_t database) {
+  FLUX_RETURN_IF_ERROR(select(database));
+  return scan_keys(node_, [&](std::vector<std::string> keys) -> Status {
+    std::erase_if(keys, [&](const std::string& key) { return !follower_.master().has_key(key); });
+    for (const std::string& key : keys) master_.send({"EXISTS", key});
+    std::vector<std::string> surplus;
+    for (std::string& key : keys) {
+      FLUX_TRY(const tool::RespReply exists, master_.receive());
+      if (exists.integer == 0) surplus.push_back(std::move(key));
+    }
+    const size_t before = suspect_count();
+    FLUX_RETURN_IF_ERROR(compare(database, surplus));
+    surplus_count_ += suspect_count() - before;
+    return suspect_count() > kSuspectsMax ? check_equal() : Status();
+  });
+}
+
 Status Comparison::compare_suspects(int64_t dumped_bytes_max) {
   earlier_ = std::exchange(suspects_, {});
   dumped_bytes_left_ = dumped_bytes_max;

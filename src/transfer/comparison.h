@@ -27,6 +27,10 @@ class Comparison {
 
   // Returns the number of keys.
   Result<uint64_t> compare_all();
+  // Compares the keys of a database that only the copy has.
+  Status compare_surplus(uint64_t database);
+  // The number of those that were still there when they were compared.
+  size_t surplus_count() const { return surplus_count_; }
   // Compares the suspects again. After `dumped_bytes_max`, those that keep changing at the source are compared by
   // length.
   Status compare_suspects(int64_t dumped_bytes_max = INT64_MAX);
@@ -57,6 +61,7 @@ class Comparison {
   Suspects suspects_;
   Suspects earlier_;  // of the round before
   std::set<std::pair<uint64_t, std::string>> by_length_;
+  size_t surplus_count_ = 0;
   int64_t dumped_bytes_left_ = INT64_MAX;
 };
 

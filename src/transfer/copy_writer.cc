@@ -24,10 +24,15 @@ Status add_write(std::vector<Translated>& writes, uint64_t database, const api::
   return api::append_request(writes.back().request, {.commands = {&command, 1}});
 }
 
-api::Restore restore_of(const Fetched& value, const rdb::Piece& piece) {
+api::Restore restore_of(const Fetched& value, const rdb::Piece& piece, ClusterVersion version) {
   api::Expiry expiry;
   if (value.deadline) expiry = {api::Expiry::Kind::kAt, static_cast<int64_t>(value.deadline->value())};
-  return {.key = value.key, .type = piece.type, .contents = piece.contents, .expiry = expiry, .replace = true};
+  return {.key = value.key,
+          .type = piece.type,
+          .contents = piece.contents,
+          .expiry = expiry,
+          .replace = true,
+          .is_document = piece.is_document && version >= kVersion4};
 }
 
 }  // namespace
@@ -96,7 +101,7 @@ Result<bool> CopyWriter::replace(uint64_t database, std::span<const Fetched> val
     std::optional<Status> restored;
     const auto take_first = [&](const rdb::Piece& piece) {
       const bool is_small = piece.is_last && piece.contents.size() <= api::kAnswerBytesMax;
-      if (is_small) restored = add_write(writes, database, restore_of(value, piece));
+      if (is_small) restored = add_write(writes, database, restore_of(value, piece, destination_.target().version()));
       if (!is_small) large.push_back(&value);
       return false;
     };
@@ -151,7 +156,9 @@ Status CopyWriter::load(uint64_t database, std::span<const Fetched* const> value
   backup::Loader loader(destination_.target(), api::Load::Mode::kKeep, [](size_t) {});
   for (const Fetched* const value : values) {
     const auto pieces = [&](backup::Loader::PieceVisitor take) {
-      value->read(kPieceLimits, [&](const rdb::Piece& each) { return take(each.type, each.contents, each.is_last); });
+      value->read(kPieceLimits, [&](const rdb::Piece& each) {
+        return take(each.type, each.contents, each.is_last, each.is_document);
+      });
       return Status();
     };
     FLUX_RETURN_IF_ERROR(loader.add(keyspace, value->key, value->deadline, {}, pieces));

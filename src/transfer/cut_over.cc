@@ -34,6 +34,7 @@ class CutOver {
       FLUX_TRY(const uint64_t compared, side.comparison->compare_all());
       keys += compared;
     }
+    FLUX_RETURN_IF_ERROR(compare_surplus());
     FLUX_RETURN_IF_ERROR(narrow_suspects());
     if (!setting_.is_still_wanted()) return Status(ErrorCode::kCancelled, "the request was withdrawn");
     const MonoTime began = connection_.now();
@@ -84,6 +85,9 @@ class CutOver {
     for (const Side& side : sides_) by_length += side.comparison->by_length_count();
     if (by_length > 0)
       text += fmt::format("\nIt has compared only type and length of {}.", tool::counted(by_length, "key"));
+    size_t surplus = 0;
+    for (const Side& side : sides_) surplus += side.comparison->surplus_count();
+    if (surplus > 0) text += fmt::format("\nIt has deleted {} that only the copy had.", tool::counted(surplus, "key"));
     if (has_skipped_) text += "\nIt lacks what --skip-unsupported has left out, which the log of the import names.";
     if (has_writers_)
       text += "\nThe source has changed meanwhile, so its writers still run. Their next writes do not come.";
@@ -155,6 +159,14 @@ class CutOver {
 
   Status catch_up(Follower::Depth depth = Follower::Depth::kTold) {
     for (Side& side : sides_) FLUX_RETURN_IF_ERROR(catch_up(side, depth));
+    return {};
+  }
+
+  // A key that only the copy has becomes a suspect like any other, and its fetch deletes it.
+  Status compare_surplus() {
+    for (const auto& [database, keyspace] : setting_.destination.keyspaces()) {
+      for (Side& side : sides_) FLUX_RETURN_IF_ERROR(side.comparison->compare_surplus(database));
+    }
     return {};
   }
 

@@ -124,7 +124,7 @@ bool ends_with_producer(std::string_view contents) {
 
 struct Written {
   uint64_t keys = 0;
-  uint64_t with_producers = 0;  // streams; the file has no place for their producers
+  uint64_t with_producers = 0;  // streams
   uint64_t documents = 0;
   uint64_t json_as_strings = 0;
 
@@ -136,8 +136,9 @@ struct Written {
   }
 };
 
-// A counter or a flag is JSON, too, so only objects and arrays count.
+// Earlier releases did not mark documents. A counter or a flag is JSON, too, so only objects and arrays count there.
 Result<bool> holds_json(const engine::Snapshot& snapshot, std::string_view encoded_key, const kv::Record& record) {
+  if (record.is_document) return true;
   if (!record.is_string() || types::size_of_string(record) > api::kValueBytesMax) return false;
   kv::SnapshotStore store(snapshot);
   std::string buffer;
@@ -227,9 +228,12 @@ class Export {
           "writes such keys as documents.",
           tool::counted(all.json_as_strings, "string"));
     }
-    if (all.with_producers > 0) {
-      text += fmt::format("\nThe file lacks the IDMP names and settings of {}: a producer's retry adds a second entry.",
-                          tool::counted(all.with_producers, "stream"));
+    const uint64_t without_idmp = options_.dialect == rdb::Dialect::kRedis86 ? 0 : all.with_producers;
+    if (without_idmp > 0) {
+      text += fmt::format(
+          "\nThe file lacks the IDMP names and settings of {}: a producer's retry adds a second entry. "
+          "--for redis-8.6 keeps them.",
+          tool::counted(without_idmp, "stream"));
     }
     for (const std::string& name : stores)
       text += fmt::format(
@@ -240,7 +244,7 @@ class Export {
           {"as_of_ms", cut.time.value()},
           {"documents", all.documents},
           {"json_as_strings", all.json_as_strings},
-          {"streams_without_idmp", all.with_producers},
+          {"streams_without_idmp", without_idmp},
           {"omitted_stores", boost::json::array(stores.begin(), stores.end())}});
     return {};
   }

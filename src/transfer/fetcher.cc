@@ -127,7 +127,7 @@ Status Fetcher::fetch(uint64_t database, Names keys, Place place,
   return {};
 }
 
-// Replaces the documents that only their module can read by strings.
+// Replaces the documents that only their module can read by their texts.
 Status Fetcher::fetch_texts(uint64_t database, std::span<Fetched> values, Place place) {
   std::vector<Fetched*> documents;
   Names keys;
@@ -140,7 +140,7 @@ Status Fetcher::fetch_texts(uint64_t database, std::span<Fetched> values, Place 
              hang_up_after_error(fetch_first(database, std::span(keys).subspan(done), place, "JSON.GET")));
     for (Fetched& text : texts) {
       if (text.payload) {
-        FLUX_TRY(text.payload, rdb::write_dump(api::ValueType::kString, *text.payload));
+        FLUX_TRY(text.payload, rdb::write_dump(api::ValueType::kString, *text.payload, true));
       }
       *documents[done++] = std::move(text);
     }

@@ -4,6 +4,7 @@
 
 #include "api/limits.h"
 #include "base/text.h"
+#include "types/stream_producers.h"
 
 namespace flux::transfer {
 namespace {
@@ -58,26 +59,60 @@ std::vector<Words> divide_string(Arguments words) {
   return parts;
 }
 
-enum class Producers : uint8_t { kKept, kDropped };
+// The words of an XADD or an XTRIM.
+struct StreamWords {
+  Words trim;      // such as MAXLEN = 5 DELREF
+  Words producer;  // IDMP or IDMPAUTO, with its arguments
+  Words others;    // the other options
+  Words entry;     // its id and its pairs
+};
 
 // A master sends the exact result of a trim with `~`, and keeps the LIMIT, which its replicas ignore. KEEPREF is the
-// default. The options end at the id, which has a digit.
-Words without_idle_options(Arguments words, Producers producers) {
-  const bool drops_producers = producers == Producers::kDropped;
-  Words kept(words.begin(), words.end());
-  for (size_t i = 2; i < kept.size();) {
-    const std::string option = lower(kept[i]);
-    const size_t of_producer = option == "idmp" ? 3 : option == "idmpauto" ? 2 : 0;
-    const size_t dropped = option == "limit" ? 2 : option == "keepref" ? 1 : drops_producers ? of_producer : 0;
-    if (dropped > 0 && i + dropped <= kept.size()) {
-      kept.erase(kept.begin() + static_cast<ptrdiff_t>(i), kept.begin() + static_cast<ptrdiff_t>(i + dropped));
-    } else if ((option == "maxlen" || option == "minid") && i + 1 < kept.size()) {
-      i += kept[i + 1] == "=" || kept[i + 1] == "~" ? 3U : 2U;
+// default. The options end at the id.
+StreamWords sort_stream_words(Arguments words) {
+  StreamWords sorted;
+  for (Arguments rest = words.subspan(2); !rest.empty();) {
+    const auto take = [&](size_t count) {
+      const Arguments taken = rest.first(std::min(count, rest.size()));
+      rest = rest.subspan(taken.size());
+      return taken;
+    };
+    const std::string option = lower(rest.front());
+    if (option == "limit" || option == "keepref") {
+      take(option == "limit" ? 2 : 1);
+    } else if (option == "idmp" || option == "idmpauto") {
+      sorted.producer.append_range(take(option == "idmp" ? 3 : 2));
+    } else if (option == "maxlen" || option == "minid") {
+      sorted.trim.insert_range(sorted.trim.begin(),
+                               take(rest.size() > 1 && (rest[1] == "=" || rest[1] == "~") ? 3 : 2));
+    } else if (option == "delref" || option == "acked") {
+      sorted.trim.append_range(take(1));
+    } else if (option.find_first_of("0123456789*") == std::string::npos) {
+      sorted.others.append_range(take(1));
     } else {
-      i = option.find_first_of("0123456789") == std::string::npos ? i + 1 : kept.size();
+      sorted.entry.append_range(take(rest.size()));
     }
   }
-  return kept;
+  return sorted;
+}
+
+// A master sends the id of an entry beside its producer, which no client may do.
+std::vector<Words> rewrite_stream_command(Arguments words, std::string& name) {
+  const StreamWords sorted = sort_stream_words(words);
+  std::vector<Words> parts = {{words[0], words[1]}};
+  parts.front().append_range(sorted.others);
+  if (sorted.producer.empty() || sorted.entry.empty()) {
+    parts.front().append_range(sorted.trim);
+    parts.front().append_range(sorted.entry);
+    return parts;
+  }
+  if (sorted.entry.front() == "*") return {};  // a repeated call, which has added nothing
+  parts.front().append_range(sorted.entry);
+  name = sorted.producer.size() == 3 ? std::string(sorted.producer[2])
+                                     : types::automatic_name(std::span(sorted.entry).subspan(1), kNewestVersion);
+  parts.push_back({"xidmprecord", words[1], sorted.producer[1], name, sorted.entry.front()});
+  if (sorted.trim.size() > 1) parts.emplace_back(Words{"xtrim", words[1]}).append_range(sorted.trim);
+  return parts;
 }
 
 // Redis 8.8 takes the condition after the fields, too. This form spares the fetch of a hash that may be large.
@@ -93,14 +128,9 @@ Words with_condition_first(Arguments words) {
 
 }  // namespace
 
-bool names_producer(Arguments words) {
-  return commands::equals_ignoring_case(words.front(), "xadd") &&
-         without_idle_options(words, Producers::kDropped) != without_idle_options(words, Producers::kKept);
-}
-
-std::vector<Words> rewrite(Arguments words) {
+std::vector<Words> rewrite(Arguments words, std::string& buffer) {
   const std::string name = lower(words.front());
-  if (name == "xadd" || name == "xtrim") return {without_idle_options(words, Producers::kDropped)};
+  if ((name == "xadd" || name == "xtrim") && words.size() > 2) return rewrite_stream_command(words, buffer);
   if (name == "hpexpireat") return {with_condition_first(words)};
   if ((name == "set" || name == "append") && words.size() > 2 && words[2].size() > api::kValueBytesMax)
     return divide_string(words);

@@ -19,7 +19,7 @@ Result<rdb::Loss> skip_value(rdb::FileReader& reader) {
 
 Status pass_value(rdb::FileReader& reader, backup::Loader::PieceVisitor take) {
   const auto pass = [&](const rdb::Piece& piece) {
-    return take(piece.type, piece.contents, piece.is_last) || piece.is_last;
+    return take(piece.type, piece.contents, piece.is_last, piece.is_document) || piece.is_last;
   };
   const Status read = reader.read_value(kPieceLimits, pass).status();
   return read.code() == ErrorCode::kCancelled ? skip_value(reader).status() : read;

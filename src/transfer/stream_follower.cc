@@ -263,11 +263,13 @@ Result<bool> StreamFollower::add_to(Step& step, commands::Arguments words) {
   using enum Translated::Kind;
   const bool has_wide_write = !step.writes.empty() && step.writes.back().kind == kWideWrite;
   if (step.writes.size() >= kStepWritesMax || step.flush != kNothing || has_wide_write) return false;
-  if (names_producer(words)) {
-    FLUX_RETURN_IF_ERROR(leave_out("idmp", "the source has run XADD with IDMP, and the import leaves producers out"));
-  }
+  std::string buffer;
   // Only a command of one part can be for the next step.
-  for (const Words& part : rewrite(words)) {
+  for (const Words& part : rewrite(words, buffer)) {
+    if (lower(part.front()) == "xidmprecord" && setting_.destination.target().version() < kVersion4) {
+      FLUX_RETURN_IF_ERROR(leave_out("idmp", "the source has run XADD with IDMP, whose names need cluster version 4"));
+      continue;
+    }
     FLUX_TRY(const bool is_added, add_part_to(step, part));
     if (!is_added) return false;
   }

@@ -28,6 +28,8 @@ struct ImportOptions {
 
 Status import_files(const tool::Common& common, const ImportOptions& options);
 Status import_live(const tool::Common& common, const ImportOptions& options);
+// Takes the users of one ACL file, or of the source.
+Status import_users(const tool::Common& common, const ImportOptions& options);
 
 struct ExportOptions {
   std::string file;

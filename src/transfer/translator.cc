@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "commands/table.h"
 #include "commands/tree_call.h"
+#include "rdb/format.h"
 
 namespace flux::transfer {
 namespace {
@@ -116,6 +117,8 @@ Result<Translated> Translator::translate_write(commands::Arguments words) {
   keyspace_name_ = commands::keyspace_name(std::to_string(database_));
   result_ = {};
   failure_ = {};
+  // RESTORE takes no value of another module.
+  restores_document_ = command->name == "restore" && words[3].starts_with(char{rdb::kModule});
   plan(*command, words);
   if (failure_.code() == ErrorCode::kDataLoss || backup::may_pass(failure_.code())) return failure_;
   if (!failure_.ok())
@@ -129,6 +132,8 @@ void Translator::add_step(std::span<const api::Command> commands, const commands
     // RESTORE reads its key only to choose among its errors.
     if (std::holds_alternative<api::Look>(command)) failure_ = invalid_argument("FluxKV does not take this value");
     make_absolute(command, wall_now());
+    if (auto* const restore = std::get_if<api::Restore>(&command))
+      restore->is_document = restores_document_ && destination_.target().version() >= kVersion4;
     const api::CommandScope scope = api::scope_of(command);
     if (!scope.keys().empty() && !master_.has_key(scope.keys().front().key)) failure_ = slots_have_moved();
   }

@@ -28,6 +28,10 @@ def assert_has_documents(client):
     assert client.execute_command("PEXPIRETIME", "doc:1") == LATER
 
 
+def documents_of(client):
+    return sorted(client.execute_command("SCAN", 0, "TYPE", "ReJSON-RL", "COUNT", 1000)[1])
+
+
 def test_documents_come_by_a_file_and_go_back_when_the_export_is_told():
     with Cluster(1, flags=["--groups", "3"]) as cluster:
         ours, file = raw_client(cluster.nodes[0].resp), str(cluster.dir / "out.rdb")
@@ -37,6 +41,7 @@ def test_documents_come_by_a_file_and_go_back_when_the_export_is_told():
             assert "Imported 6 keys" in cluster.ctl("import", source.save())
             ours.restore("restored", 0, source.client.dump("doc:1"))
         assert_has_documents(ours)
+        assert documents_of(ours) == sorted([*DOCUMENTS, b"restored"])
         assert ours.getdel("restored") == DOCUMENTS[b"doc:1"]
         told = cluster.ctl("export", file)
         assert "4 strings with a JSON object" in told and "--json PATTERN" in told
@@ -65,7 +70,9 @@ def test_documents_of_any_encoding_are_followed_and_cut_over():
                 put_documents(source)
                 # The copy of the command has no spaces, so it differs from the document until that is fetched.
                 source.client.execute_command("JSON.SET", "spaced", "$", '{"a": 1}')
-                assert "Compared 4 keys" in follow.cut_over()
+                source.client.restore("restored", 0, source.client.dump("doc:empty"))
+                assert "Compared 5 keys" in follow.cut_over()
                 assert ("SCAN" in follow.output()) == (encoding == 4 and is_filled)
             assert_has_documents(raw_client(cluster.nodes[0].resp))
             assert raw_client(cluster.nodes[0].resp).get("spaced") == b'{"a": 1}'
+            assert documents_of(raw_client(cluster.nodes[0].resp)) == sorted([*DOCUMENTS, b"restored", b"spaced"])

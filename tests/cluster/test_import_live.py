@@ -127,16 +127,23 @@ def test_the_copy_begins_anew_when_the_source_has_forgotten_its_place():
         assert_same(contents(source.port), contents(cluster.nodes[0].resp))
 
 
-def test_a_copy_with_another_key_is_not_cut_over_and_an_unknown_command_stops_it():
-    with Source("--enable-debug-command", "yes") as source, Cluster(1) as cluster:
-        source.run("SET key:1 v")
+def test_a_key_that_only_the_copy_has_is_deleted_at_the_cut_over():
+    with Source("--enable-debug-command", "yes") as source, Cluster(1, flags=["--groups", "3"]) as cluster:
+        source.run("MSET key:1 v kept v")
         with Follow(cluster, source.address) as follow:
             follow.wait_caught_up()
             source.run("DEBUG POPULATE 2")  # replicas do not get these keys
             source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'key:1')", 0)
-            assert "its copy has 2" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
-            assert "differs from the source in 1 key, such as key:0" in follow.output()
-            source.run("SET key:1 v")
+            assert "deleted 1 key that only the copy had" in follow.cut_over()
+        assert sorted(raw_client(cluster.nodes[0].resp).keys()) == [b"kept", b"key:0"]
+
+
+def test_an_unknown_command_stops_the_import():
+    with Source() as source, Cluster(1) as cluster:
+        source.run("SET key:1 v")
+        with Follow(cluster, source.address) as follow:
+            follow.wait_caught_up()
+            source.run("SET key:0 v")
             follow.wait_applied(source)
             source.run("SWAPDB 0 1")
             assert follow.process.wait(20) == 1 and "SWAPDB" in follow.output()

@@ -94,7 +94,7 @@ def test_what_only_redis_8_has_is_named_and_left_out():
                    "XGROUP CREATE released g 0", "XREADGROUP GROUP g c STREAMS released >",
                    "XNACK released g FAIL IDS 2 3-1 1-1", "SET k v")
         refusal = cluster.ctl("import", source.save(), ok=False)
-        for words in ("an array: 2 keys", "vectorset: 1 key", "IDMP: 1 key"):
+        for words in ("an array: 2 keys", "vectorset: 1 key"):
             assert words in refusal, refusal
         with Follow(cluster, source.address, "--skip-unsupported") as follow:
             follow.wait_caught_up()
@@ -105,6 +105,42 @@ def test_what_only_redis_8_has_is_named_and_left_out():
         assert [each[1] for each in ours.execute_command("XINFO", "CONSUMERS", "released", "g")] == [b"c"]
         [[_, claimed]] = ours.execute_command(*"XREADGROUP GROUP g ada CLAIM 3600000 STREAMS released >".split())
         assert [each[0] for each in claimed] == [b"3-1", b"1-1", b"2-1"]
+
+
+def retries_of(client, calls):
+    return [client.execute_command(*call) for call in calls]
+
+
+def test_a_retry_of_a_producer_finds_its_entry_after_each_way_in_and_out():
+    rng = random.Random(1)
+
+    def draw(key):
+        pairs = [rng.randbytes(rng.randrange(300)) for _ in range(2 * rng.randint(1, 4))]
+        producer = rng.choice([["IDMP", "p", rng.randbytes(9)], ["IDMPAUTO", rng.choice("pq")]])
+        return ["XADD", key, *rng.choice([[], ["MAXLEN", "~", 5], ["MAXLEN", 0]]), *producer, "*", *pairs]
+
+    early, late = [draw("s") for _ in range(30)], [draw(key) for key in "st" * 15]
+    for flags in ((), without("PSYNC")):
+        with Source(*flags, program=redis_8()) as source, Cluster(1) as cluster:
+            ours, file = raw_client(cluster.nodes[0].resp), str(cluster.dir / "out.rdb")
+            source.run("XGROUP CREATE s g 0 MKSTREAM", "XCFGSET s IDMP-DURATION 3600")
+            ids = retries_of(source.client, early)
+            with Follow(cluster, source.address) as follow:
+                follow.wait_caught_up()
+                ids += retries_of(source.client, late)
+                assert retries_of(source.client, early + late) == ids
+                source.run("XADD s * f v", "XREADGROUP GROUP g c STREAMS s >", "XGROUP CREATECONSUMER s g idle")
+                follow.cut_over()
+            assert_same(contents(source.port), contents(cluster.nodes[0].resp))
+            assert retries_of(ours, early + late) == ids
+            own = [draw("s") for _ in range(10)]
+            ids += retries_of(ours, own)
+            assert "--for redis-8.6 keeps them" in cluster.ctl("export", file)
+            assert "IDMP" not in cluster.ctl("export", file, "--for", "redis-8.6", "--replace")
+            with Source("--sanitize-dump-payload", "yes", program=redis_8(), file=file) as back:
+                assert retries_of(back.client, early + late + own) == ids
+                assert b"idmp-duration" in (facts := back.run("XINFO STREAM s")) and 3600 in facts
+                assert_same(contents(cluster.nodes[0].resp), contents(back.port))
 
 
 def test_a_capped_queue_of_redis_6_is_cut_over():

@@ -23,6 +23,7 @@ namespace {
 struct ImportFlags : transfer::ImportOptions {
   std::string source_password_file;
   std::string store;
+  bool takes_users = false;
   bool shows_status = false;
   bool cancels = false;
   bool finishes = false;
@@ -95,7 +96,19 @@ Status import_into_store(const Common& common, ImportFlags flags) {
   return transfer::import_etcd(common, flags, keyspace, network.transport());
 }
 
+Status import_users(const Common& common, ImportFlags flags) {
+  if (flags.source.starts_with(transfer::kEtcdScheme)) return invalid_argument("the users of etcd come with its keys");
+  if (flags.source.empty() && flags.files.size() != 1)
+    return invalid_argument("name one ACL file, or a running server with --follow");
+  if (!flags.source.empty()) {
+    FLUX_TRY(flags.source_password,
+             read_password(flags.source_password_file, "FLUXCTL_SOURCE_PASSWORD", "--source-password-file"));
+  }
+  return transfer::import_users(common, flags);
+}
+
 Status run_import(const Common& common, ImportFlags flags) {
+  if (flags.takes_users) return import_users(common, std::move(flags));
   if (!flags.store.empty() || flags.source.starts_with(transfer::kEtcdScheme))
     return import_into_store(common, std::move(flags));
   if (flags.shows_status) return show_imports(common);
@@ -190,6 +203,8 @@ void add_import_command(CLI::App& app, const Common& common, Run& run) {
                                   ->excludes(files, follow, cut_over, dry_run, status, work_dir);
   command.add_flag("--finish", flags->finishes, "Open the keyspaces of an import as they are, without a comparison")
       ->excludes(files, follow, cut_over, dry_run, status, work_dir, cancel);
+  command.add_flag("--users", flags->takes_users, "Copy the users instead of the keys; the file is then an ACL file")
+      ->excludes("--db", "--store", "--scan", "--cut-over", "--status", "--cancel", "--finish");
   command.add_flag("--yes", flags->yes, "Confirm --cancel or --finish");
   command.callback([&common, &run, flags] {
     run = [&common, flags] { return begin_long_work("import"), run_import(common, *flags); };
@@ -204,12 +219,14 @@ void add_export_command(CLI::App& app, const Common& common, Run& run) {
   add_database_option(command, options->databases,
                       "Only this database, from the keyspace of its number or from KEYSPACE");
   const auto choose = [options](const std::string& name) {
-    options->dialect = name == "redis" ? rdb::Dialect::kRedis : rdb::Dialect::kValkey;
+    using enum rdb::Dialect;
+    options->dialect = name == "redis" ? kRedis : name == "valkey" ? kValkey : kRedis86;
   };
   command
       .add_option_function<std::string>("--for", choose,
-                                        "For deadlines of fields: the file is for Redis 7.4, or for Valkey 9")
-      ->transform(CLI::IsMember({"redis", "valkey"}, CLI::ignore_case));
+                                        "For deadlines of fields: the file is for Redis 7.4, or for Valkey 9. "
+                                        "With redis-8.6, streams also keep their IDMP names")
+      ->transform(CLI::IsMember({"redis", "redis-8.6", "valkey"}, CLI::ignore_case));
   command
       .add_option("--json", options->documents,
                   "Write the JSON objects and arrays of these keys as documents, for a server with the module for JSON")

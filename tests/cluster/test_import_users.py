@@ -1,0 +1,61 @@
+"""Goal: the users of a Redis come with their passwords and rights, from the server or from its ACL file."""
+from cluster import Cluster
+from test_queues import Client
+from transfers import Source
+
+USERS = """\
+# The shop
+user default on nopass ~* &* +@all
+user app on >app-secret ~app:* %R~cfg:* &news +@all -@dangerous -del (~log:* +append +del)
+
+user reader on >first >second <first ~* +@read +acl|whoami
+user cleaner on >c ~* +@all -acl
+user gone off >x ~* +@all
+"""
+CALLS = ("GET app:1", "SET app:1 v", "DEL app:1", "DEL log:1", "GET cfg:1", "SET cfg:1 v", "PUBLISH news a",
+         "PUBLISH other a", "KEYS none", "ACL WHOAMI")
+LOGINS = (("app", "app-secret"), ("reader", "second"), ("reader", "first"), ("cleaner", "c"), ("gone", "x"))
+
+
+def rights_at(port):
+    rights = {}
+    for login in LOGINS:
+        client = Client(port)
+        rights[login] = client("AUTH", *login) == "OK" and ["NoPermission" in str(client(line)) for line in CALLS]
+    return rights
+
+
+def test_users_have_the_rights_that_they_had_however_they_come():
+    with Cluster(1) as cluster:
+        file, root = cluster.dir / "users.acl", Client(cluster.nodes[0].resp)
+        file.write_text(USERS.removeprefix("# The shop\n"))
+        with Source("--aclfile", str(file)) as source:
+            wanted = rights_at(source.port)
+            for saved in (None, USERS.encode(), USERS.replace("\n", " \r\n").replace(" on ", "\ton ").encode("utf-16")):
+                file.write_bytes(saved or b"")
+                words = ["import", "--users", *([str(file)] if saved else ["--follow", source.address])]
+                assert "Would import 4 users" in cluster.ctl(*words, "--dry-run") and root("ACL USERS") == ["default"]
+                told = cluster.ctl(*words)
+                assert "Imported 4 users" in told and "default keeps its rules" in told
+                assert rights_at(cluster.nodes[0].resp) == wanted
+                assert "-acl -flux.backup -flux.cluster -flux.restore" in str(root("ACL GETUSER cleaner"))
+                assert "Imported 0 users" in cluster.ctl(*words)
+                assert root("ACL DELUSER app reader cleaner gone") == 4
+
+
+def test_a_mistake_changes_no_user_and_shows_no_password():
+    with Cluster(1) as cluster:
+        file, root = cluster.dir / "users.acl", Client(cluster.nodes[0].resp)
+        assert root("ACL SETUSER old on nopass +@all -acl") == "OK"
+        for line, words in (("user b on >top secret", "line 2: rule 3 of b"), (">secret", "line 2"),
+                            ("user a >secret", "an earlier line"), ("user b (~x >secret", "not closed"),
+                            ("user b #secret", "64 characters"), ("user old on +@all -acl", "other rights"),
+                            ("user b +@all (-flushal)", "-flushal of b; --skip-unsupported")):
+            file.write_text(f"user a on nopass db=1 +@json\n{line}\n")
+            refusal = cluster.ctl("import", "--users", str(file), ok=False)
+            assert words in refusal and "secret" not in refusal, refusal
+            assert root("ACL USERS") == ["default", "old"]
+        assert "left out" in cluster.ctl("import", "--users", str(file), "--skip-unsupported")
+        assert "user a on nopass resetchannels db=1 -@all +@json" in root("ACL LIST")
+        file.write_text("")
+        assert "no line" in cluster.ctl("import", "--users", str(file), ok=False)
