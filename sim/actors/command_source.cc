@@ -73,11 +73,18 @@ constexpr std::string_view kHints[] = {
     "xreadgroup group a b|c count <count> claim 0|500 streams <stream> >",
     "xautoclaim <stream> a b|c 0 0",
     "xadd <stream> 0-1 a b",
+    "xidmprecord <stream> a|b <member> 0-1",
     "xnack <stream> a silent|fail|fatal ids 1 0-1 force",
     "increx <string> byint|byfloat <index> ubound <count> saturate|persist",
     "xdelex <stream> ids 1 0-1",
     "xackdel <stream> a ids 1 0-1",
     "json.mset <json> $ {\"a\":[1],\"n\":1} <json> $ [true,\"x\"]",
+    "json.set <json> $|$.a <document>",
+    "json.arrappend <json> $.a <document>",
+    "json.arrinsert <json> $.a <count> <document>",
+    "json.arrtrim <json> $.a <index> <count>",
+    "json.set <json> $.o.m7|$.o.new|$.a[9] <index>",
+    "json.get|json.del|json.clear <json> $.o.m7|$.a[-1]|$.a|$.o[?(@>3)]",
     "json.merge|json.arrappend|json.arrindex <json> $|$..a <index>",
     "json.numincrby|json.nummultby <json> $..* <index>",
     "json.del|json.clear|json.arrpop|json.toggle <json> $.a|$[0]|$..*",
@@ -86,6 +93,17 @@ constexpr std::string_view kHints[] = {
 using Tokens = std::vector<std::string>;
 Tokens split(std::string_view text, char separator) { return absl::StrSplit(std::string(text), separator); }
 const std::string& one_of(const Tokens& all, Rng& rng) { return all[rng.below(all.size())]; }
+
+// With 20 children or more, its array and its object each span parts.
+std::string document_of(uint64_t children) {
+  std::string elements, members;
+  for (uint64_t i = 0; i < children; ++i) {
+    const std::string value = i % 2 == 0 ? std::to_string(i) : '"' + std::string(2 * kLargeMemberBytes, 'x') + '"';
+    elements += (i > 0 ? "," : "") + value;
+    members += fmt::format("{}\"m{}\":{}", i > 0 ? "," : "", i, value);
+  }
+  return fmt::format(R"({{"a":[{}],"n":1,"o":{{{}}}}})", elements, members);
+}
 
 // A row of either table.
 struct TableRow {
@@ -180,6 +198,7 @@ std::string CommandSource::draw_word(std::string_view token, DrawnCommand& comma
                                    : fmt::format("{:m<{}}", rng_.below(2 * kLargeMembers), kLargeMemberBytes);
   if (name == "member") return has_numbers_as_members_ ? std::to_string(letter() - 'c') : std::string{letter()};
   if (name == "text") return std::string(has_large_values_ && rng_.chance(0.2) ? 17'000 : rng_.between(1, 9), letter());
+  if (name == "document") return document_of(has_large_values_ && rng_.chance(0.7) ? rng_.between(20, 60) : 2);
   if (name == "value")
     return rng_.chance(0.5) ? std::to_string(rng_.below(1'000)) : fmt::format("v{}", rng_.below(1'000));
   if (name == "index") return std::to_string(static_cast<int64_t>(rng_.below(11)) - 5);

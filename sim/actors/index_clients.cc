@@ -133,8 +133,8 @@ class IndexClient final : public Actor {
 }  // namespace
 
 void check_unique_mails(Actor& actor, RespConnection& connection) {
-  if (actor.stage().truth.of(kControlGroup).replay().control().indexes.empty()) return;
-  if (!actor.stage().truth.of(kControlGroup).replay().control().indexes.begin()->second.has_unique_field()) return;
+  const auto& indexes = actor.stage().truth.of(kControlGroup).replay().control().indexes;
+  if (std::ranges::none_of(indexes, [](const auto& each) { return each.second.has_unique_field(); })) return;
   FLUX_PROBE("check: unique values are counted");
   for (uint64_t mail = 0; mail < kMails; ++mail) {
     const RespReply reply = connection.insist(search_for(fmt::format("@mail:{{m{}}}", mail)));
