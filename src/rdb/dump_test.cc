@@ -16,7 +16,7 @@ TEST(DumpFormat, bodies_are_read_only_if_they_are_complete) {
   const std::pair<std::string_view, DumpedValue> cases[] = {
       {"\0\xC1\0\x80"sv, {.contents = "-32768"}},
       {"\0\xC3\5\x15\0a\xE0\x0B\0"sv, {.contents = std::string(21, 'a')}},
-      {"\7\x81\x45\xE2\x52\x38\xDF\x91\x2C\3\5\2{}\0"sv, {.contents = "{}"}},
+      {"\7\x81\x45\xE2\x52\x38\xDF\x91\x2C\3\5\2{}\0"sv, {.contents = "{}", .is_document = true}},
       {"\4\1\1k\1v"sv, {.type = api::ValueType::kHash, .contents = "\1k\1v"}},
       {"\x10\x0D\x0D\0\0\0\2\0\x81k\2\xDF\xFF\2\xFF"sv, {.type = api::ValueType::kHash, .contents = "\1k\2-1"}},
       {"\1\2\1k\1k"sv, {.type = api::ValueType::kList, .contents = "\1k\1k"}},

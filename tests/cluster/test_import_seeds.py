@@ -8,7 +8,7 @@ from transfers import LATER, Follow, Source, assert_same, contents, fill, random
 
 SEEDS = int(os.environ.get("FLUX_SEEDS", "2"))
 CHANGES_OF_A_SEED = 6
-ADDED, EXTRA = "added", b"extra"
+ADDED = "added"
 UNREPLICATED = "redis.set_repl(redis.REPL_NONE) for _, call in ipairs(cjson.decode(table.remove(ARGV))) do " \
                "for i, word in ipairs(call) do call[i] = ARGV[word] end redis.call(unpack(call)) end"
 
@@ -65,14 +65,13 @@ def draw_changes(keys, rng):
 
 
 def check_change_is_found(cluster, source, follow, keys, key, change):
-    """REQUIRES: only the copy has the key EXTRA. So each cut-over fails, after it has fetched the keys that differ."""
+    """REQUIRES: the source refuses CONFIG SET. So each cut-over fails, after it has fetched the keys that differ."""
     before = source.client.dump(key)
     run_unreplicated(source, change)
     try:
         refusal = cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
-        wanted, copied = contents(source.port), contents(cluster.nodes[0].resp)
-        assert f"has {len(wanted)} keys, and its copy has {len(wanted.keys() | {key, EXTRA})}" in refusal, refusal
-        assert_same(wanted, {name: copied.get(name) for name in wanted})
+        assert "config|set" in refusal, refusal
+        assert_same(contents(source.port), contents(cluster.nodes[0].resp))
     except AssertionError as error:
         raise AssertionError(f"after {str(change)[:200]}: {error}") from None
     source.client.delete(ADDED)
@@ -96,12 +95,10 @@ def run_seed(seed):
             follow.wait_caught_up()
             follow.wait_applied(source)
             keys = contents(source.port)
-            source.client.set(EXTRA, 1)
-            run_unreplicated(source, [("DEL", EXTRA)])
+            source.run("ACL SETUSER default -config|set")
             for key, change in draw_changes(keys, rng):
                 check_change_is_found(cluster, source, follow, keys, key, change)
-            source.client.set(EXTRA, 1)
-            source.client.delete(EXTRA)
+            source.run("ACL SETUSER default +config|set")
             follow.cut_over()
         assert_same(keys, contents(cluster.nodes[0].resp))
         cluster.ctl("export", str(cluster.dir / "out.rdb"))
