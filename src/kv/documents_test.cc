@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 #include <gtest/gtest.h>
 
+#include "api/read_codec.h"
 #include "base/testing/expect_probe.h"
 #include "engine/testing/engine_fixture.h"
 #include "kv/testing/shard_group.h"

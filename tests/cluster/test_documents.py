@@ -1,4 +1,4 @@
-"""Goal: documents that span parts equal a plain model, in programs over groups, in feeds, after moves and in backups."""
+"""Goal: documents that span parts equal a plain model, in programs over groups, in feeds and backups, after moves."""
 import copy
 import json
 import random
@@ -128,4 +128,5 @@ def test_a_scan_for_documents_finds_the_keys_that_json_commands_have_written_las
             assert documents_of(Client(server.resp)) == documents
         script = "return redis.call('scan', 0, 'type', 'ReJSON-RL', 'count', 1000)[2]"
         assert sorted(client("EVAL", script, 0)) == documents
-        assert sorted(client("SCAN 0 TYPE string COUNT 1000")[1]) == sorted([*documents, "plain", "counted", "set", "cut"])
+        strings = client("SCAN 0 TYPE string COUNT 1000")[1]
+        assert sorted(strings) == sorted([*documents, "plain", "counted", "set", "cut"])

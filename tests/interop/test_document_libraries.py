@@ -26,4 +26,5 @@ def test_redis_om_for_python():
     # With later versions of these two, it fails before its first command.
     python = install("redis-om", "0.3", "python=3.13", "pydantic<2.12") / "bin/python"
     with Cluster(flags=["--groups", "3"]) as cluster:
-        assert output_of(python, FOLDER / "documents.py", REDIS_OM_URL=f"redis://127.0.0.1:{cluster.nodes[1].resp}") == "ok\n"
+        url = f"redis://127.0.0.1:{cluster.nodes[1].resp}"
+        assert output_of(python, FOLDER / "documents.py", REDIS_OM_URL=url) == "ok\n"
