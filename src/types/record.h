@@ -35,7 +35,7 @@ struct Record {
   // The earliest and the latest deadline among the fields of a hash. A field without one counts as kNever.
   WallMillis first_field_deadline = kNever;
   WallMillis last_field_deadline = kNever;
-  // Of a string, from cluster version 4 on: a JSON command has written it last. Its parts are those of json_parts.h.
+  // A document is a string that a JSON command wrote last, from cluster version 4 on. json_parts.h has its parts.
   bool is_document = false;
 
   bool is_string() const { return type == api::ValueType::kString; }
