@@ -128,7 +128,7 @@ Draws draw(uint64_t seed, const std::set<Feature>& without) {
   draws.knobs.has_etcd = draws.features.has(kEtcd);
   // The chunks of a store are larger.
   if (draws.knobs.has_etcd) draws.knobs.node.wal_segment_bytes += 64_KiB;
-  // So is the lock of a script that has written two documents.
+  // A segment must hold the lock of a script that has written two documents.
   if (draws.features.has(kIndexes)) draws.knobs.node.wal_segment_bytes += 64_KiB;
   draws.features.set(kSmallBudgets, rng.chance(0.2) && !without.contains(kSmallBudgets));
   if (draws.features.has(kSmallBudgets)) {

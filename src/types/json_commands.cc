@@ -1,6 +1,5 @@
-// The commands of RedisJSON in cluster version 2, which store and delete whole documents, and read by
-// simple paths. A call with other words goes
-// to the newer row of its name.
+// The commands of RedisJSON in cluster version 2, which store and delete whole documents, and read by simple paths. A
+// call with other words goes to the newer row of its name.
 #include "base/values.h"
 #include "types/byte_string.h"
 #include "types/json.h"
