@@ -9,7 +9,7 @@ from project_files import ROOT
 from .scheduler import BATCH, BUILDS, INSTALLATIONS, SERVERS, TESTS, Job
 
 PYTHON = sys.executable
-SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 200, 1000, 100
+SEEDS_FIRST_TIER, SEEDS_ALL, SEEDS_A_JOB = 200, 1000, 25
 FUZZ_SECONDS = 5
 SHARDS = 4  # of a test program that simulates clusters
 LARGE = ("limits", "large_transactions")  # the files of cluster tests that send hundreds of megabytes
