@@ -692,16 +692,18 @@ std::string RunEncoder::finish() && {
   return std::move(bytes_);
 }
 
-void append_with_origin(std::string& out, std::string_view request, const Origin& origin) {
-  const size_t start = out.size();
-  Encoder encoder(out);
-  encoder.raw(request);
-  encoder.u32(static_cast<uint32_t>(origin.node.value()));
-  encoder.u64(origin.number);
-  put_fixed_at(out.data() + start, static_cast<uint32_t>(out.size() - start - kSizeBytes));
-  char& flags = out[start + kSizeBytes];
+WithOrigin::WithOrigin(std::string_view request, const Origin& origin) : middle(request.substr(kSizeBytes + 1)) {
+  Encoder(tail).u32(static_cast<uint32_t>(origin.node.value()));
+  Encoder(tail).u64(origin.number);
+  const auto flags = static_cast<uint8_t>(request[kSizeBytes]);
   FLUX_CHECK((flags & kHasOrigin) == 0);
-  flags = static_cast<char>(flags | kHasOrigin | (origin.sees_log ? 0 : kOriginIsBlind));
+  Encoder(head).u32(static_cast<uint32_t>(request.size() + tail.size() - kSizeBytes));
+  Encoder(head).u8(static_cast<uint8_t>(flags | kHasOrigin | (origin.sees_log ? 0 : kOriginIsBlind)));
+}
+
+void append_with_origin(std::string& out, std::string_view request, const Origin& origin) {
+  const WithOrigin pieces(request, origin);
+  out.append(pieces.head).append(pieces.middle).append(pieces.tail);
 }
 
 std::optional<Origin> take_origin(std::string_view& bytes) {

@@ -128,7 +128,14 @@ inline bool is_txn_step(std::string_view request) {
 // value is the result of erases_only().
 Result<bool> check_request(std::string_view bytes);
 
-// Appends an encoded request, which has no origin yet, together with one.
+// An encoded request, which has no origin yet, together with one: `head`, `middle` and `tail`, in this order.
+struct WithOrigin {
+  WithOrigin(std::string_view request, const Origin& origin);
+  std::string head;
+  std::string_view middle;  // nearly all of the request, which is not copied
+  std::string tail;
+};
+// Appends all three.
 void append_with_origin(std::string& out, std::string_view request, const Origin& origin);
 // Removes one request from the front of `bytes` and returns its origin, without decoding the rest. If the bytes are
 // malformed, removes all of them.

@@ -6,7 +6,13 @@
 
 namespace flux::net {
 
-void FrameWriter::message(uint8_t type, uint64_t request_id, std::string_view body) {
+void Body::append_to(std::string& out) const {
+  if (head.empty() && tail.empty()) return void(out.append(middle));
+  if (out.capacity() < out.size() + size()) out.reserve(out.size() + size());  // or the tail could move all once more
+  out.append(head).append(middle).append(tail);
+}
+
+void FrameWriter::message_of_pieces(uint8_t type, uint64_t request_id, const Body& body) {
   if (!open_) {
     start_ = out_.size();
     out_.append(kFrameHeaderBytes, '\0');
@@ -15,7 +21,8 @@ void FrameWriter::message(uint8_t type, uint64_t request_id, std::string_view bo
   Encoder encoder(out_);
   encoder.u8(type);
   encoder.varint(request_id);
-  encoder.bytes(body);
+  encoder.varint(body.size());
+  body.append_to(out_);
 }
 
 void FrameWriter::finish() {

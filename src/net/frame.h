@@ -19,13 +19,25 @@ namespace flux::net {
 inline constexpr size_t kFrameHeaderBytes = 8;
 inline constexpr size_t kMessageHeaderBytesMax = 1 + 10 + 10;
 
+// The body of a message in three pieces, so that its sender need not copy large bytes to put a few around them.
+struct Body {
+  std::string_view head = {};
+  std::string_view middle;
+  std::string_view tail = {};
+  size_t size() const { return head.size() + middle.size() + tail.size(); }
+  void append_to(std::string& out) const;
+};
+
 // Appends messages to one frame at the end of a string, which may contain earlier frames. Call finish() before sending
 // the bytes.
 class FrameWriter {
  public:
   explicit FrameWriter(std::string& out) : out_(out) {}
 
-  void message(uint8_t type, uint64_t request_id, std::string_view body);
+  void message(uint8_t type, uint64_t request_id, std::string_view body) {
+    message_of_pieces(type, request_id, {.middle = body});
+  }
+  void message_of_pieces(uint8_t type, uint64_t request_id, const Body& body);
   bool open() const { return open_; }
   // The size of the messages in the open frame.
   size_t bytes() const { return open_ ? out_.size() - start_ - kFrameHeaderBytes : 0; }

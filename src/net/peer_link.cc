@@ -107,18 +107,18 @@ void PeerLink::on_echo() {
 }
 
 void PeerLink::send(uint8_t type, std::string_view body, Limit limit) {
-  if (up_ && (limit == Limit::kOfCaller || !congested())) add(type, 0, body);
+  if (up_ && (limit == Limit::kOfCaller || !congested())) add(type, 0, {.middle = body});
 }
 
-void PeerLink::add(uint8_t type, uint64_t request_id, std::string_view body) {
+void PeerLink::add(uint8_t type, uint64_t request_id, const Body& body) {
   const size_t bytes_max =
       options_.sent_frame_bytes_max != 0 ? options_.sent_frame_bytes_max : options_.frame_bytes_max;
   if (writer_.bytes() + body.size() + kMessageHeaderBytesMax > bytes_max) flush();
-  writer_.message(type, request_id, body);
+  writer_.message_of_pieces(type, request_id, body);
   if (writer_.bytes() > bytes_max / 2) flush();
 }
 
-void PeerLink::call(uint8_t type, std::string_view body, CallDone done, Limit limit) {
+void PeerLink::call_with_pieces(uint8_t type, const Body& body, CallDone done, Limit limit) {
   if (!up_ || (limit == Limit::kOfLink && congested())) {
     return done(Status(ErrorCode::kUnavailable, up_ ? "the link to the peer is full" : "the peer cannot be reached"));
   }

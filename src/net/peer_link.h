@@ -101,7 +101,10 @@ class PeerLink final : public env::StreamHandler {
   // kOfCaller: the caller bounds such output itself, so it also passes while the link is congested.
   enum class Limit : uint8_t { kOfLink, kOfCaller };
   void send(uint8_t type, std::string_view body, Limit limit = Limit::kOfLink);
-  void call(uint8_t type, std::string_view body, CallDone done, Limit limit = Limit::kOfLink);
+  void call(uint8_t type, std::string_view body, CallDone done, Limit limit = Limit::kOfLink) {
+    call_with_pieces(type, {.middle = body}, std::move(done), limit);
+  }
+  void call_with_pieces(uint8_t type, const Body& body, CallDone done, Limit limit);
   // Completes the open frame and passes it to the stream. Call this at the end of every turn that used send() or
   // call().
   void flush();
@@ -111,7 +114,7 @@ class PeerLink final : public env::StreamHandler {
 
  private:
   // Adds a message to the open frame, or to a new one if it does not fit.
-  void add(uint8_t type, uint64_t request_id, std::string_view body);
+  void add(uint8_t type, uint64_t request_id, const Body& body);
   void connect();
   void connected(std::unique_ptr<env::Stream> stream);
   Status on_message(const FrameMessage& message);

@@ -60,11 +60,11 @@ void PeerLinks::send(GroupId group, const raft::Message& message) {
   scratch_.clear();
   Encoder(scratch_).id(group);
   raft::encode(message, scratch_);
-  transmit(message.to, link, PeerMessage::kRaft, scratch_);
+  transmit(message.to, link, PeerMessage::kRaft, {.middle = scratch_});
 }
 
-void PeerLinks::call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done,
-                     std::optional<net::Channel> channel) {
+void PeerLinks::call_with_pieces(NodeId peer, PeerMessage type, const net::Body& body, net::CallDone done,
+                                 std::optional<net::Channel> channel) {
   Links* links = links_to(peer);
   if (links == nullptr) return done(Status(ErrorCode::kUnavailable, fmt::format("node {} is not known", peer)));
   transmit(peer, use(peer, *links, channel.value_or(channel_of(type))), type, body, std::move(done));
@@ -82,28 +82,30 @@ void PeerLinks::multicast(std::span<const NodeId> nodes, std::string_view messag
       FLUX_PROBE("a node does not take published messages fast enough");
       continue;
     }
-    transmit(peer, link, PeerMessage::kBroadcast, message);
+    transmit(peer, link, PeerMessage::kBroadcast, {.middle = message});
   }
 }
 
-void PeerLinks::transmit(NodeId peer, Link& link, PeerMessage type, std::string_view body, net::CallDone done) {
+void PeerLinks::transmit(NodeId peer, Link& link, PeerMessage type, const net::Body& body, net::CallDone done) {
   if (link.opening_since && link.early_bytes < kLinkBytesMax) [[unlikely]] {
     link.early_bytes += sizeof(Early) + body.size();
-    return link.early.push_back({.type = type, .body = std::string(body), .done = std::move(done)});
+    link.early.push_back({.type = type, .body = {}, .done = std::move(done)});
+    return body.append_to(link.early.back().body);
   }
   has_unflushed_ = true;
   using enum net::PeerLink::Limit;
   if (type == PeerMessage::kBroadcast) {
-    link.link->send(static_cast<uint8_t>(type), body, kOfCaller);
+    link.link->send(static_cast<uint8_t>(type), body.middle, kOfCaller);
     return link.published->add(*link.link, body.size());
   }
-  if (!done) return link.link->send(static_cast<uint8_t>(type), body);
+  if (!done) return link.link->send(static_cast<uint8_t>(type), body.middle);
   const ClusterVersion theirs = link.link->up() ? link.link->peer_versions().max : kNewestVersion;
   if (theirs < kNewestVersion && theirs < version_of(Numbering::kPeerMessage, type))
     return done(Status(ErrorCode::kUnsupported, fmt::format("node {} runs an older release", peer)));
   // A door asks once at a time whether its messages have arrived.
   const bool follows_messages = type == PeerMessage::kDoor && link.published != nullptr;
-  link.link->call(static_cast<uint8_t>(type), body, std::move(done), follows_messages ? kOfCaller : kOfLink);
+  link.link->call_with_pieces(static_cast<uint8_t>(type), body, std::move(done),
+                              follows_messages ? kOfCaller : kOfLink);
 }
 
 std::map<NodeId, Micros> PeerLinks::round_trips() const {
@@ -149,7 +151,8 @@ PeerLinks::Link& PeerLinks::use(NodeId peer, Links& links, net::Channel channel)
 void PeerLinks::end_opening(NodeId peer, Link& link) {
   if (!std::exchange(link.opening_since, std::nullopt)) return;
   link.early_bytes = 0;
-  for (Early& each : std::exchange(link.early, {})) transmit(peer, link, each.type, each.body, std::move(each.done));
+  for (Early& each : std::exchange(link.early, {}))
+    transmit(peer, link, each.type, {.middle = each.body}, std::move(each.done));
   link.link->flush();
 }
 

@@ -48,7 +48,11 @@ class PeerLinks {
   // Sends a request to another node. `done` gets kUnavailable if the node has not received it, and kUnsupported if its
   // release does not know the type. Without `channel`, the type decides.
   void call(NodeId peer, PeerMessage type, std::string_view body, net::CallDone done,
-            std::optional<net::Channel> channel = {});
+            std::optional<net::Channel> channel = {}) {
+    call_with_pieces(peer, type, {.middle = body}, std::move(done), channel);
+  }
+  void call_with_pieces(NodeId peer, PeerMessage type, const net::Body& body, net::CallDone done,
+                        std::optional<net::Channel> channel = {});
   // Sends a message to those of the nodes that can be reached and do not have too many to take already.
   void multicast(std::span<const NodeId> nodes, std::string_view message);
   // Whether there are links to all nodes, needed or not.
@@ -94,7 +98,8 @@ class PeerLinks {
   // Returns a link for use now, and opens it if need be.
   Link& use(NodeId peer, Links& links, net::Channel channel);
   std::unique_ptr<net::PeerLink> make_link(NodeId peer, const env::Address& address, net::Channel channel);
-  void transmit(NodeId peer, Link& link, PeerMessage type, std::string_view body, net::CallDone done = nullptr);
+  // REQUIRES: only the body of a call has a head or a tail.
+  void transmit(NodeId peer, Link& link, PeerMessage type, const net::Body& body, net::CallDone done = nullptr);
   // Sends the early messages. If the link is not up, that drops them, and fails the calls.
   void end_opening(NodeId peer, Link& link);
   void follow_registry();

@@ -335,16 +335,17 @@ void Worker::forward_write(const WriteForward& write, PeerReply reply) {
     if (Status size = kv::check_size_for_version_2(write.request); !size.ok())
       return loop_.post([reply = std::move(reply), size = std::move(size)]() mutable { reply(size); });
   }
-  std::string body;
-  body.reserve(write.request.size() + 32);
-  Encoder encoder(body);
+  const std::string whole = write.script_head != nullptr ? with_script_head(write.request, write.script_head) : "";
+  const api::WithOrigin request(whole.empty() ? write.request : whole, write.origin);
+  std::string head;
+  Encoder encoder(head);
   encoder.id(write.group);
   encoder.id(write.term);
   const bool names_lane = write.lane != 0 && cluster_state_->version >= kVersion2;
   if (names_lane) encoder.varint(write.lane);
-  const std::string whole = write.script_head != nullptr ? with_script_head(write.request, write.script_head) : "";
-  api::append_with_origin(body, whole.empty() ? write.request : whole, write.origin);
-  peers_.call(write.leader, names_lane ? PeerMessage::kWriteInLane : PeerMessage::kWrite, body, std::move(reply));
+  encoder.raw(request.head);
+  peers_.call_with_pieces(write.leader, names_lane ? PeerMessage::kWriteInLane : PeerMessage::kWrite,
+                          {head, request.middle, request.tail}, std::move(reply));
 }
 
 // Both ways go through the loop, because the caller may be in the middle of an entry.

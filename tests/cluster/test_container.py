@@ -71,12 +71,14 @@ def outcome(node, *commands):
 
 
 def test_a_large_string_needs_three_times_its_size():
-    with in_containers(512, 3) as cluster:
-        before = [resident_most(node) for node in cluster.nodes]
-        assert outcome(cluster.leader(), ("SET", "k", NOISE[:100 * MIB]))
-        cluster.wait_converged()
-        assert all(resident_most(node) - idle <= 300 for node, idle in zip(cluster.nodes, before))
-        wait_for("free buffers", lambda: all(used_mib(node) < 160 for node in cluster.nodes))
+    for door in Cluster.leader, Cluster.follower:
+        with in_containers(512, 3) as cluster:
+            before = [resident_most(node) for node in cluster.nodes]
+            assert outcome(door(cluster), ("SET", "k", NOISE[:100 * MIB]))
+            cluster.wait_converged()
+            grown = [resident_most(node) - idle for node, idle in zip(cluster.nodes, before)]
+            assert max(grown) <= 300, (door.__name__, grown)
+            wait_for("free buffers", lambda: all(used_mib(node) < 160 for node in cluster.nodes))
 
 
 def test_large_writes_wait_for_each_other_and_refuse_no_small_one():
