@@ -225,7 +225,7 @@ struct Item {
   Version version;
   std::optional<WallMillis> deadline;
   uint64_t omitted_bytes = 0;  // in a scan: the size of a string that is too large for `value`
-  bool is_document = false;    // see ScanRequest::tells_documents
+  bool is_document = false;    // see ScanRequest::tells_documents and Query::tells_document()
 };
 
 // Large buffers that the values of a reply point into. Whoever keeps them needs no copy of those values.

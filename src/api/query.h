@@ -37,7 +37,7 @@ enum class Aspect : uint8_t {
   kIfString = 3,  // the string; nothing for another type
 
   // Aspects of any type.
-  kContents = 4,  // the string, or a list (types/value.h): all that Restore needs
+  kContents = 4,  // nothing or kTellDocument -> the string, or a list (types/value.h): all that Restore needs
   kEncoding = 5,  // the word of OBJECT ENCODING
   kMemory = 6,    // Numbers: the bytes that the key takes, approximately
 
@@ -83,9 +83,13 @@ constexpr bool is_for_many_keys(Aspect aspect) {
   return aspect <= Aspect::kIfString || aspect == Aspect::kVersionSince;
 }
 
+// With these arguments, Aspect::kContents also sets Item::is_document. Earlier releases ignore them, and have no mark.
+inline constexpr std::string_view kTellDocument = "d";
+
 struct Query {
   Aspect aspect = Aspect::kString;
   std::string_view arguments;
+  bool tells_document() const { return aspect == Aspect::kContents && arguments == kTellDocument; }
   static void fields(auto& self, auto& io) { io(self.aspect, self.arguments); }
 };
 

@@ -84,6 +84,7 @@ CommandResult look_result(const Item& item, WallMillis clock) {
   if (!item.value.empty()) result.value.reserve(item.value.size() + kHeadBytesMax);
   FieldWriter writer(result.value);
   writer(from_zero(item.type), fixed(item.version), item.deadline, item.value);
+  if (item.is_document) writer(item.is_document);
   return result;
 }
 
@@ -94,6 +95,7 @@ Status read_look_result(const CommandResult& result, Item& item, WallMillis& clo
   Decoder decoder(result.value);
   FieldReader reader(decoder);
   if (item.found) reader(from_zero(item.type), fixed(item.version), item.deadline, item.value);
+  if (item.found && decoder.remaining() > 0) reader(item.is_document);
   return decoder.finish("the result of a read in the log");
 }
 

@@ -91,10 +91,11 @@ void ask_object(Call& call, Arguments arguments) {
 }  // namespace
 
 static void cmd_dump(Call& call, Arguments arguments) {
-  query_key(call, arguments[1], {api::Aspect::kContents}, [](Reply& reply, const api::ReadReply& answer, int64_t) {
+  const api::Query query{api::Aspect::kContents, api::kTellDocument};
+  query_key(call, arguments[1], query, [](Reply& reply, const api::ReadReply& answer, int64_t) {
     const api::Item& item = answer.items.front();
     if (!item.found) return reply.null();
-    const Result<std::string> payload = rdb::write_dump(item.type, item.value);
+    const Result<std::string> payload = rdb::write_dump(item.type, item.value, item.is_document);
     payload.ok() ? reply.bulk(*payload) : reply.error(payload.status());
   });
 }
@@ -112,8 +113,9 @@ static void cmd_restore(Call& call, Arguments arguments) {
   if (!value) return refuse_restore(call, restore, kBadBody);
   restore.type = value->type;
   restore.contents = value->contents;
+  // A script runs its commands on a state, which knows the cluster's version itself.
   restore.is_document =
-      value->is_document && call.connection() != nullptr && call.connection()->check_version(kVersion4).ok();
+      value->is_document && (call.connection() == nullptr || call.connection()->check_version(kVersion4).ok());
   restore.expiry.millis = *ttl;
   if (*ttl == 0) restore.expiry = {};
   write_one(call, restore, [](Reply& reply, const api::WriteReply& answer, int64_t) {

@@ -451,6 +451,7 @@ Status Executor::apply_look(const api::Look& look, api::CommandResult& result) {
   FLUX_TRY(const Current now, current(key_));
   if (now.live) {
     item = item_of(*now.stored);
+    item.is_document = now.stored->is_document && look.query.tells_document();
     // Every replica does this work, so it counts like that of a write.
     const api::Aspect aspect = look.query.aspect;
     if (evaluator_ == nullptr) {

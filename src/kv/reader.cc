@@ -317,6 +317,7 @@ void Reader::read_item(size_t place, const api::Query& query, WallMillis wall, R
     item.value = record->value;
     return;
   }
+  item.is_document = record->is_document && query.tells_document();
   std::string unused;
   std::string& buffer =
       api::is_for_many_keys(query.aspect) && !record->is_spread ? unused : outcome.copies.emplace_back();

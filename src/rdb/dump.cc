@@ -50,9 +50,10 @@ bool repeats_member(const DumpedValue& value) {
 Result<std::string> write_dump(api::ValueType type, std::string_view contents, bool is_document) {
   std::string payload;
   const auto one_piece = [&](PieceVisitor visit) { return visit({.type = type, .contents = contents}), Status(); };
-  FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, {type, one_piece, is_document}, Dialect::kRedis));
+  FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, {type, one_piece}, Dialect::kRedis));
   const std::string_view own = type == api::ValueType::kStream ? own_records_of(contents) : std::string_view();
   if (!own.empty()) payload.append(kOwnRecordsMark).append(own);
+  if (is_document) payload.append(kDocumentMark);
   append_dump_footer(payload, payload.front() == kHashWithDeadlines ? kVersionOfRedis74 : kVersionOfRedis70);
   return payload;
 }
@@ -104,6 +105,10 @@ std::optional<DumpedValue> read_dump_body(std::string_view body) {
   const Loss loss = read_value(in, type, family_of_body(body), pieces);
   const bool has_more = value && value->type == api::ValueType::kStream && in.remaining() > 0;
   if (has_more && !take_own_records(in, value->contents)) return std::nullopt;
+  if (value && type == kString && in.remaining() > 0) {
+    if (in.raw(kDocumentMark.size()) != kDocumentMark) return std::nullopt;
+    value->is_document = true;
+  }
   if (!in.done() || !loss.what.empty() || !value || repeats_member(*value)) return std::nullopt;
   return value;
 }

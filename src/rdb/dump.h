@@ -1,10 +1,11 @@
 // The payload of DUMP and RESTORE: one value as in a file.
 //
 //   payload  body | RDB version (2) | CRC-64 of all before (8)
-//   body     type (1) | value | ["FLUX" | the last records of the contents of a stream]
+//   body     type (1) | value | ["FLUX" | the last records of the contents of a stream] or ["FLUXJSON"]
 //
-// The last records need cluster version 3, and Redis 7.0's layout has no place for them. Redis and Valkey ignore all
-// bytes behind a value, so each release since 7.0 restores the stream without them.
+// The last records need cluster version 3, and Redis 7.0's layout has no place for them. Nor has it one for the mark of
+// a string that is a document. Redis and Valkey ignore all bytes behind a value, so each release since 7.0 restores the
+// stream or the string without them.
 #pragma once
 
 #include <optional>
@@ -17,6 +18,7 @@
 namespace flux::rdb {
 
 inline constexpr std::string_view kOwnRecordsMark = "FLUX";
+inline constexpr std::string_view kDocumentMark = "FLUXJSON";
 
 struct DumpedValue {
   api::ValueType type = api::ValueType::kString;

@@ -61,8 +61,17 @@ std::string contents_of_records(const std::vector<types::StreamRecord>& records)
 }
 
 std::optional<DumpedValue> dumped_and_read(const DumpedValue& value) {
-  const std::string payload = write_dump(value.type, value.contents).value();
+  const std::string payload = write_dump(value.type, value.contents, value.is_document).value();
   return read_dump_body(body_of_dump(payload).value());
+}
+
+TEST(DumpFormat, a_document_is_a_string_with_a_mark_behind_it) {
+  const DumpedValue document{.contents = "{}", .is_document = true};
+  EXPECT_EQ(body_of_dump(write_dump(document.type, document.contents, true).value()), "\0\2{}FLUXJSON"sv);
+  EXPECT_EQ(dumped_and_read(document), document);
+  EXPECT_FALSE(read_dump_body("\0\2{}FLUX"sv));
+  EXPECT_FALSE(read_dump_body("\0\2{}FLUXJSON!"sv));
+  EXPECT_FALSE(read_dump_body("\1\1\1kFLUXJSON"sv)) << "a list";
 }
 
 TEST(DumpFormat, collections_come_back_as_they_were) {

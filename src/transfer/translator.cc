@@ -118,7 +118,6 @@ Result<Translated> Translator::translate_write(commands::Arguments words) {
   result_ = {};
   failure_ = {};
   // RESTORE takes no value of another module.
-  restores_document_ = command->name == "restore" && words[3].starts_with(char{rdb::kModule});
   plan(*command, words);
   if (failure_.code() == ErrorCode::kDataLoss || backup::may_pass(failure_.code())) return failure_;
   if (!failure_.ok())
@@ -133,7 +132,7 @@ void Translator::add_step(std::span<const api::Command> commands, const commands
     if (std::holds_alternative<api::Look>(command)) failure_ = invalid_argument("FluxKV does not take this value");
     make_absolute(command, wall_now());
     if (auto* const restore = std::get_if<api::Restore>(&command))
-      restore->is_document = restores_document_ && destination_.target().version() >= kVersion4;
+      restore->is_document &= destination_.target().version() >= kVersion4;
     const api::CommandScope scope = api::scope_of(command);
     if (!scope.keys().empty() && !master_.has_key(scope.keys().front().key)) failure_ = slots_have_moved();
   }

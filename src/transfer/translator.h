@@ -58,7 +58,6 @@ class Translator final : private commands::ProgramCall {
   std::string keyspace_name_;  // as the source would have it
   api::KeyspaceRef other_keyspace_;
   Translated result_;
-  bool restores_document_ = false;
   Status failure_;
 };
 

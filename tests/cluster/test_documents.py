@@ -3,11 +3,13 @@ import copy
 import json
 import random
 
+import redis
 from backups import Repository
 from cluster import Cluster, wait_for
 from gateway import Gateway
 from test_as_of import begin_feed
 from test_queues import Client
+from test_redis import RedisServer
 
 KEYS = [f"doc:{number}" for number in range(4)]
 SCRIPT = """
@@ -130,3 +132,24 @@ def test_a_scan_for_documents_finds_the_keys_that_json_commands_have_written_las
         assert sorted(client("EVAL", script, 0)) == documents
         strings = client("SCAN 0 TYPE string COUNT 1000")[1]
         assert sorted(strings) == sorted([*documents, "plain", "counted", "set", "cut"])
+
+
+def test_a_dumped_document_is_restored_as_a_document_and_by_redis_as_a_string():
+    texts = {"small": '{"a":1}', "number": "7", "large": text_of(list(range(9_000)))}
+    script = "return redis.call('restore', KEYS[2], 0, redis.call('dump', KEYS[1]))"
+    with Cluster(3, flags=["--groups", "3"]) as cluster, Gateway(cluster) as gateway, RedisServer() as peer:
+        documents = []
+        for name, text in texts.items():
+            for place, server in enumerate((*cluster.nodes, gateway)):
+                client = redis.Redis(port=server.resp)
+                assert client.execute_command("JSON.SET", name, "$", text) and client.set("plain", text)
+                alone, in_multi, in_script = copies = [f"{name}:{place}:{way}" for way in range(3)]
+                client.restore(alone, 0, client.dump(name))
+                client.pipeline().restore(in_multi, 0, client.pipeline().dump(name).execute()[0]).execute()
+                client.eval(script, 2, name, in_script)
+                client.restore(f"plain:{name}:{place}", 0, client.dump("plain"))
+                assert client.mget(copies) == [text.encode()] * 3
+                documents += copies
+            redis.Redis(port=peer.port).restore(name, 0, client.dump(name))
+            assert redis.Redis(port=peer.port).get(name) == text.encode()
+        assert documents_of(Client(gateway.resp)) == sorted([*texts, *documents])
