@@ -33,6 +33,8 @@ constexpr std::pair<Feature, std::string_view> kJudgements[] = {
     {Feature::kIndexes, "check: a search is compared with the keys"},
     {Feature::kEviction, "check: a key is seen to be evicted"},
     {Feature::kUsers, "check: gRPC serves a restricted user"},
+    {Feature::kUsers, "check: a user is served in his only database"},
+    {Feature::kUsers, "check: another database is forbidden"},
     {Feature::kTracking, "check: a client's cache is compared with the store"},
     {Feature::kReceipts, "check: the count of WAIT"},
     {Feature::kBackup, "check: a restore is compared with the acknowledged writes"},

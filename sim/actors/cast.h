@@ -19,6 +19,7 @@ void add_index_clients(Stage& stage, Rng rng, Actors& actors);
 void add_document_client(Stage& stage, Rng rng, Actors& actors);
 void add_cache_client(Stage& stage, Rng rng, Actors& actors);
 void add_restricted_client(Stage& stage, Rng rng, Actors& actors);
+void add_lodger(Stage& stage, Rng rng, Actors& actors);
 void add_pipeliner(Stage& stage, Rng rng, Actors& actors);
 void add_publishers(Stage& stage, Rng rng, Actors& actors);
 void add_swapper(Stage& stage, Rng rng, Actors& actors);

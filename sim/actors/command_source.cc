@@ -154,6 +154,13 @@ model::Words in_script(const DrawnCommand& command) {
   return script;
 }
 
+RespReply ask_in_any_way(RespConnection& connection, const DrawnCommand& command, Rng& rng) {
+  const uint64_t way = rng.below(3);
+  if (way < 2) return connection.ask(way == 0 ? command.words : in_script(command));
+  const Replies replies = connection.ask_all({{"multi"}, command.words, {"exec"}});
+  return is_error(replies[1]) ? replies[1] : replies[2].items.empty() ? replies[2] : replies[2].items[0];
+}
+
 std::vector<std::string_view> CommandSource::names() {
   std::vector<std::string_view> all;
   for (const TableRow& row : table_rows()) all.push_back(row.name);

@@ -8,6 +8,7 @@
 #include <set>
 
 #include "actors/model.h"
+#include "actors/resp_connection.h"
 #include "base/rng.h"
 
 namespace flux::sim {
@@ -22,6 +23,8 @@ struct DrawnCommand {
 
 // An EVAL that declares the keys of the command, runs it, and returns its reply.
 model::Words in_script(const DrawnCommand& command);
+// Sends the command alone, in a script or in a transaction, and returns its own reply.
+RespReply ask_in_any_way(RespConnection& connection, const DrawnCommand& command, Rng& rng);
 
 class CommandSource {
  public:

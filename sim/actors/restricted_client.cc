@@ -105,24 +105,17 @@ class RestrictedClient final : public Actor {
     for (const std::string& key : std::exchange(command.keys, {}))
       std::ranges::replace(command.words, key, std::string(kShownKey));
     // Some commands write only with certain options, so the audit judges these.
-    ask_in_any_way(command);
+    ask_in_any_way(guest_, command, rng_);
   }
 
   void try_own_command() {
     const DrawnCommand command = source_.draw_known();
-    if (ask_in_any_way(command).text.find("NOPERM") != std::string::npos)
+    if (ask_in_any_way(guest_, command, rng_).text.find("NOPERM") != std::string::npos)
       report(fmt::format("a user is forbidden '{}' on his own keys", absl::StrJoin(command.words, " ")));
   }
 
-  RespReply ask_in_any_way(const DrawnCommand& command) {
-    const uint64_t way = rng_.below(3);
-    if (way < 2) return guest_.ask(way == 0 ? command.words : in_script(command));
-    const Replies replies = guest_.ask_all({{"multi"}, command.words, {"exec"}});
-    return is_error(replies[1]) ? replies[1] : replies[2].items.empty() ? replies[2] : replies[2].items[0];
-  }
-
   void expect_forbidden(const DrawnCommand& command) {
-    const RespReply reply = ask_in_any_way(command);
+    const RespReply reply = ask_in_any_way(guest_, command, rng_);
     if (reply.text.starts_with("NOPERM")) FLUX_PROBE("check: a command is forbidden");
     if (is_error(reply) && !reply.text.starts_with("WRONGTYPE")) return;
     report(fmt::format("a user without the right gets {} for '{}'", history::to_text(reply),
