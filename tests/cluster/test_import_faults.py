@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import http.server
+import itertools
 import random
 import signal
 import threading
@@ -185,3 +186,17 @@ def test_a_cut_over_says_what_it_has_not_compared_and_that_the_writers_still_run
             stopped.set()
             writer.join()
         assert "only type and length of 1 key" in text and "writers still run" in text, text
+
+
+def test_a_cut_over_is_refused_if_the_source_gets_keys_in_secret_after_the_comparison():
+    with Source("--enable-debug-command", "yes") as source, Cluster(1) as cluster, Relay(cluster.nodes[0]) as relay, \
+            Follow(cluster, source.address, port=relay.server_port) as follow:
+        follow.wait_caught_up()
+        counts = itertools.count(1)
+        # Replicas do not get these keys, and a pause of writes does not stop them.
+        relay.on_request = lambda _: source.run(f"DEBUG POPULATE {next(counts)}")
+        assert "and its copy has" in cluster.ctl("import", "--cut-over", *follow.dir, ok=False)
+        relay.on_request = relay.bodies.append
+        source.run("SET the-source takes-writes")
+        follow.cut_over()
+        assert_same(contents(source.port), contents(cluster.nodes[0].resp))
