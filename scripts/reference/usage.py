@@ -79,8 +79,7 @@ def parse_parameter(syntax: str, summary: str) -> Parameter:
         notes.append(f"From {found['low']} to {found['high']}.")
     if found["variable"]:
         notes.append(f"Variable: {found['variable']}.")
-    if found["relations"]:
-        notes.append(f"{found['relations'].strip()}.")
+    notes += [f"{each.strip()}." for each in re.split(r"(?= (?:Needs|Excludes):)", found["relations"]) if each]
     return Parameter(names=found["names"].split(","), value=value, choices=value.split("|") if "|" in value else [],
                      default=(found["default"] or found["new_default"] or "").strip("[]"),
                      repeats=bool(found["repeats"]), summary=summary, notes=notes)

@@ -228,8 +228,10 @@ void add_export_command(CLI::App& app, const Common& common, Run& run) {
                                         "With redis-8.6, streams also keep their IDMP names")
       ->transform(CLI::IsMember({"redis", "redis-8.6", "valkey"}, CLI::ignore_case));
   command
-      .add_option("--json", options->documents,
-                  "Write the JSON objects and arrays of these keys as documents, for a server with the module for JSON")
+      .add_option(
+          "--json", options->documents,
+          "Write the documents among these keys, and strings with a JSON object or array, for a server with the "
+          "module for JSON")
       ->type_name("PATTERN")
       ->allow_extra_args(false);
   command
