@@ -53,7 +53,8 @@ class Lodger final : public Actor {
     const RespReply reply = ask_in_any_way(at_home_, command, rng_);
     if (!is_error(reply)) FLUX_PROBE("check: a user is served in his only database");
     if (reply.text.contains("NOPERM") || reply.text.contains("can't access"))
-      report(fmt::format("a user is forbidden '{}' in his own database", absl::StrJoin(command.words, " ")));
+      report(
+          fmt::format("a user gets '{}' for '{}' in his own database", reply.text, absl::StrJoin(command.words, " ")));
   }
 
   void try_database_0() {
