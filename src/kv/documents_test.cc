@@ -280,6 +280,17 @@ TEST_F(DocumentTest, a_command_on_one_member_has_about_the_same_work_in_any_docu
   }
 }
 
+TEST_F(DocumentTest, a_large_child_that_goes_takes_its_parts_along) {
+  const std::string members = repeated(200'000, [](size_t i) { return fmt::format(R"("m{}":{})", i, i); });
+  const std::string text = fmt::format(R"({{"stays":"{}","goes":{{{}}}}})", std::string(9'000, 'x'), members);
+  for (const char* const call : {"json.del d $.goes", "json.set d $.goes 1", "json.clear d $.goes"}) {
+    run(group, {"json.set", "d", "$", text});
+    ASSERT_GT(stored_parts(), 50U);
+    EXPECT_TRUE(run(group, types::testing::split_words(call)).applied) << call;
+    EXPECT_LT(stored_parts(), 10U) << call;
+  }
+}
+
 TEST_F(DocumentTest, commands_on_strings_read_a_document_and_make_it_a_plain_string) {
   const std::string text =
       '[' + repeated(50'000, [](size_t i) { return fmt::format("[{}]", std::string(i, '1') + '0'); }) + ']';
