@@ -67,6 +67,17 @@ TEST(RdbFile, deadlines_of_fields_need_a_dialect_and_stay_with_their_pieces) {
   }
 }
 
+// A server that is too old then refuses the file at once, and not at some value.
+TEST(RdbFile, a_file_begins_with_the_version_of_its_dialect) {
+  const auto header_of = [](Dialect dialect) {
+    return file_with(dialect, api::ValueType::kString, {"v"}).value().substr(0, 9);
+  };
+  EXPECT_EQ(header_of(Dialect::kCommon), "REDIS0010");
+  EXPECT_EQ(header_of(Dialect::kRedis), "REDIS0012");
+  EXPECT_EQ(header_of(Dialect::kRedis86), "REDIS0013");
+  EXPECT_EQ(header_of(Dialect::kValkey), "VALKEY080");
+}
+
 TEST(RdbFile, old_forms_are_read) {
   EXPECT_THAT(story_of("REDIS0002\xFD\2\0\0\0\x09\1h\x09\1\1k\1\2vxx\xFF\xFF"s),
               ElementsAre("0 h 2000", "\1k\1v.", "end"));
