@@ -83,6 +83,7 @@ def test_http_grpc_and_the_wire_protocol_follow_the_rule():
                 assert (http(method, node.http, path + query, headers=headers)[0] != 403) == is_own, (keyspace, path)
             assert (post(node.http, ["get", "k"], headers, query) != 403) == is_own, keyspace
             for call in (lambda name=keyspace: stub.kv("Get", keyspace=name, key=b"k"),
+                         lambda name=keyspace: stub.kv("BatchGet", keyspace=name, keys=[b"k", b"j"]),
                          lambda name=keyspace: stub.kv("Put", keyspace=name, key=b"j", value=b"1"),
                          lambda name=keyspace: list(stub.kv("Scan", keyspace=name))):
                 assert refusal_or_none(call) == (None if is_own else grpc.StatusCode.PERMISSION_DENIED), keyspace

@@ -43,6 +43,15 @@ def test_users_have_the_rights_that_they_had_however_they_come():
                 assert root("ACL DELUSER app reader cleaner gone") == 4
 
 
+def test_only_a_user_who_may_change_users_gets_the_commands_for_the_cluster_by_any_selector():
+    with Cluster(1) as cluster:
+        file, root = cluster.dir / "users.acl", Client(cluster.nodes[0].resp)
+        file.write_text("user admin on nopass +@all -acl (+acl|setuser)\nuser app on nopass +get (~app:* +@all -acl)\n")
+        cluster.ctl("import", "--users", str(file))
+        assert "flux" not in str(root("ACL GETUSER admin"))
+        assert "-acl -flux.backup -flux.cluster -flux.restore" in str(root("ACL GETUSER app"))
+
+
 def test_a_mistake_changes_no_user_and_shows_no_password():
     with Cluster(1) as cluster:
         file, root = cluster.dir / "users.acl", Client(cluster.nodes[0].resp)
