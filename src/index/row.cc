@@ -1,6 +1,7 @@
 #include "index/row.h"
 
 #include <algorithm>
+#include <map>
 
 #include "index/terms.h"
 #include "types/byte_string.h"
@@ -21,12 +22,16 @@ bool begins_like_container(std::string_view text) { return trim(text).starts_wit
 
 class RowMaker {
  public:
-  RowMaker(const api::IndexDefinition& index, const types::Record& record)
+  enum class Fields : uint8_t { kAll, kUnique };
+  RowMaker(const api::IndexDefinition& index, const types::Record& record, Fields fields = Fields::kAll)
       : index_(index),
+        fields_(fields),
+        keeps_counts_(record.is_document && record.is_spread),
         row_{.deadline = std::min(record.deadline.value_or(types::kNever), record.last_field_deadline)} {}
 
   Status add_hash(const types::Hash& hash) {
     for (size_t place = 0; place < index_.schema.size(); ++place) {
+      if (!is_wanted(place)) continue;
       FLUX_TRY(const std::optional<types::Hash::Field> field, hash.find(index_.schema[place].path));
       add_marks(place, field ? std::optional(field->deadline) : std::nullopt);
       if (!field) continue;
@@ -56,11 +61,26 @@ class RowMaker {
       std::ranges::for_each(json::select(document, path), take);
     });
   }
-  // Adds the terms that another row has for a field.
-  void copy_field(size_t place, const Row& row) {
-    for (const Row::Term& term : row.terms) {
-      if (place_of(term.bytes) == place || term.bytes == mark_term(place, Mark::kMayBeMissing))
-        add_term(term.bytes, term.deadline);
+  // Adds the terms that the old row has for a field. REQUIRES: it has counts.
+  void copy_field(size_t place, const Row& old) {
+    for (size_t i = 0; i < old.terms.size(); ++i) {
+      const std::string& term = old.terms[i].bytes;
+      if (place_of(term) == place || term == mark_term(place, Mark::kMayBeMissing))
+        add_term(term, types::kNever, old.counts[i]);
+    }
+  }
+  // The same for a field that is not missing, without the terms of `lost` and with those of `gained`.
+  void change_field(size_t place, const Row& old, const Row& lost, const Row& gained) {
+    std::map<std::string_view, uint64_t> counts;
+    for (const Row* const row : {&old, &gained, &lost}) {
+      for (size_t i = 0; i < row->terms.size(); ++i) {
+        if (place_of(row->terms[i].bytes) != place) continue;
+        uint64_t& count = counts[row->terms[i].bytes];
+        count = row == &lost ? count - std::min(count, row->counts[i]) : count + row->counts[i];
+      }
+    }
+    for (const auto& [term, count] : counts) {
+      if (count > 0) add_term(std::string(term), types::kNever, count);
     }
   }
 
@@ -72,15 +92,26 @@ class RowMaker {
 
   Row finish() && {
     tidy();
+    row_.terms.reserve(terms_.size());
+    for (Counted& each : terms_) {
+      row_.terms.push_back(std::move(each.term));
+      if (keeps_counts_ && !row_.is_bad) row_.counts.push_back(each.count);
+    }
     return std::move(row_);
   }
 
  private:
   using TakeValue = absl::FunctionRef<void(std::string_view value)>;
+  struct Counted {
+    Row::Term term;
+    uint64_t count;
+  };
 
+  bool is_wanted(size_t place) const { return fields_ == Fields::kAll || index_.schema[place].is_unique; }
   void spoil() { row_.is_bad = true; }
 
   void add_values(size_t place, absl::FunctionRef<void(const json::Path&, TakeValue)> select) {
+    if (!is_wanted(place)) return;
     const Result<json::Path> path = json::Path::parse(index_.schema[place].path);
     if (!path.ok()) return;
     bool is_missing = true;
@@ -120,29 +151,58 @@ class RowMaker {
     }
   }
 
-  void add_term(std::string term, WallMillis deadline) {
-    row_.terms.push_back({std::move(term), deadline});
-    if (row_.terms.size() > 2 * kTermsPerKeyMax) tidy();
+  void add_term(std::string term, WallMillis deadline, uint64_t count = 1) {
+    terms_.push_back({{std::move(term), deadline}, count});
+    if (terms_.size() > 2 * kTermsPerKeyMax) tidy();
+  }
+
+  void join_equal_terms() {
+    std::ranges::sort(terms_, {}, [](const Counted& each) -> const std::string& { return each.term.bytes; });
+    for (size_t i = 1; i < terms_.size(); ++i) {
+      if (terms_[i].term == terms_[i - 1].term) terms_[i].count += std::exchange(terms_[i - 1].count, 0);
+    }
+    std::erase_if(terms_, [](const Counted& each) { return each.count == 0; });
   }
 
   void tidy() {
-    std::ranges::sort(row_.terms, {}, &Row::Term::bytes);
-    row_.terms.erase(std::unique(row_.terms.begin(), row_.terms.end()), row_.terms.end());
-    if (row_.terms.size() > kTermsPerKeyMax) spoil();
+    join_equal_terms();
+    if (terms_.size() > kTermsPerKeyMax) spoil();
     if (!row_.is_bad) return;
     // The removal of another field may mend the key, and nothing checks a removal. So the key keeps its unique values.
-    std::erase_if(row_.terms, [&](const Row::Term& term) { return !is_unique(index_, term); });
-    if (row_.terms.size() > kTermsPerKeyMax) row_.lacks_unique_terms = true;
-    row_.terms.resize(std::min(row_.terms.size(), kTermsPerKeyMax));
+    std::erase_if(terms_, [&](const Counted& each) { return !is_unique(index_, each.term); });
+    if (terms_.size() > kTermsPerKeyMax) row_.lacks_unique_terms = true;
+    terms_.resize(std::min(terms_.size(), kTermsPerKeyMax));
   }
 
   const api::IndexDefinition& index_;
-  Row row_;
+  const Fields fields_;
+  const bool keeps_counts_;
+  Row row_;  // without its terms, until finish()
+  std::vector<Counted> terms_;
   size_t read_bytes_ = 0;
 };
 
 size_t document_bytes_max(const api::IndexDefinition& index) {
   return index.takes_large_documents ? api::kValueBytesMax : kDocumentBytesMax;
+}
+
+Result<std::optional<Row>> make_row(const api::IndexDefinition& index, types::Store& store,
+                                    std::string_view encoded_key, const types::Record& record, RowMaker::Fields fields,
+                                    size_t* read_bytes) {
+  if (!has_type_of(index, record)) return std::optional<Row>();
+  RowMaker maker(index, record, fields);
+  types::Context context{.store = store, .now = {}};  // no field has expired at this time
+  if (index.source == api::IndexSource::kHash) {
+    FLUX_RETURN_IF_ERROR(maker.add_hash(types::Hash(context, encoded_key, &record)));
+  } else {
+    types::String string(context, encoded_key, &record);
+    if (string.document_parts() == nullptr && !begins_like_container(string.read(0, 64)) && context.ok())
+      return std::optional<Row>();
+    string.size() > document_bytes_max(index) ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string);
+  }
+  FLUX_RETURN_IF_ERROR(context.failure);
+  if (read_bytes != nullptr) *read_bytes += maker.read_bytes();
+  return std::optional(std::move(maker).finish());
 }
 
 // An excerpt has other places than its document.
@@ -162,7 +222,8 @@ Result<Row> read_row(std::string_view bytes) {
   FLUX_TRY(Row row, read_fields<Row>(bytes, "a row of an index"));
   const auto is_odd = [](const Row::Term& term) { return term.bytes.empty() || term.bytes.size() > kTermBytesMax; };
   if (row.terms.size() > kTermsPerKeyMax || std::ranges::any_of(row.terms, is_odd) ||
-      std::ranges::adjacent_find(row.terms, std::greater_equal(), &Row::Term::bytes) != row.terms.end()) {
+      std::ranges::adjacent_find(row.terms, std::greater_equal(), &Row::Term::bytes) != row.terms.end() ||
+      (!row.counts.empty() && row.counts.size() != row.terms.size())) {
     return Status(ErrorCode::kCorruption, "a row of an index has malformed terms");
   }
   return row;
@@ -170,27 +231,19 @@ Result<Row> read_row(std::string_view bytes) {
 
 Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Store& store, std::string_view encoded_key,
                                   const types::Record& record, size_t* read_bytes) {
-  if (!has_type_of(index, record)) return std::optional<Row>();
-  RowMaker maker(index, record);
-  types::Context context{.store = store, .now = {}};  // no field has expired at this time
-  if (index.source == api::IndexSource::kHash) {
-    FLUX_RETURN_IF_ERROR(maker.add_hash(types::Hash(context, encoded_key, &record)));
-  } else {
-    types::String string(context, encoded_key, &record);
-    if (string.document_parts() == nullptr && !begins_like_container(string.read(0, 64)) && context.ok())
-      return std::optional<Row>();
-    string.size() > document_bytes_max(index) ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string);
-  }
-  FLUX_RETURN_IF_ERROR(context.failure);
-  if (read_bytes != nullptr) *read_bytes += maker.read_bytes();
-  return std::optional(std::move(maker).finish());
+  return make_row(index, store, encoded_key, record, RowMaker::Fields::kAll, read_bytes);
 }
 
-// A row does not count how often a value occurs. So a field that loses one in the excerpt must be read anew.
+Result<std::optional<Row>> unique_row_of(const api::IndexDefinition& index, types::Store& store,
+                                         std::string_view encoded_key, const types::Record& record) {
+  return make_row(index, store, encoded_key, record, RowMaker::Fields::kUnique, nullptr);
+}
+
 std::optional<Row> row_after(const api::IndexDefinition& index, types::Store& store, const DocumentChange& change,
                              const Row& old, size_t& read_bytes) {
   if (std::max(types::size_of_string(change.old), types::size_of_string(change.record)) > document_bytes_max(index))
     return std::nullopt;
+  if (!old.is_bad && old.counts.size() != old.terms.size()) return std::nullopt;
   types::Context context{.store = store, .now = {}};
   json::Parts parts(context, change.encoded_key, change.record);
   const std::optional<json::Excerpts> excerpts = json::excerpts_of(parts, change.edits);
@@ -206,13 +259,15 @@ std::optional<Row> row_after(const api::IndexDefinition& index, types::Store& st
     const bool is_shown = !names_place(index.schema[place]);
     const Row before = is_shown ? part_of(place, excerpts->before) : Row();
     const Row after = is_shown ? part_of(place, excerpts->after) : Row();
-    const bool is_same = is_shown && before == after;
-    if (old.is_bad && !is_same) return std::nullopt;
-    const bool only_gains = is_shown && !after.is_bad && std::ranges::includes(after.terms, before.terms) &&
-                            !after.has(mark_term(place, Mark::kMayBeMissing)) &&
-                            !old.has(mark_term(place, Mark::kMayBeMissing));
-    if (is_same || only_gains) maker.copy_field(place, old);
-    if (!is_same) only_gains ? maker.copy_field(place, after) : maker.add_field(place, parts);
+    if (old.is_bad) {
+      if (!is_shown || before.is_bad != after.is_bad || before.terms != after.terms) return std::nullopt;
+    } else if (is_shown && before == after) {
+      maker.copy_field(place, old);
+    } else if (is_shown && !before.is_bad && !after.is_bad && !after.has(mark_term(place, Mark::kMayBeMissing))) {
+      maker.change_field(place, old, before, after);
+    } else {
+      maker.add_field(place, parts);
+    }
   }
   read_bytes += maker.read_bytes();
   if (!context.ok()) return std::nullopt;

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "api/index.h"
+#include "base/fields.h"
 #include "types/store.h"
 
 namespace flux::index {
@@ -25,12 +26,17 @@ struct Row {
   WallMillis deadline = types::kNever;
   bool is_bad = false;           // a value does not fit its field, so no query finds the key. It has only unique terms
   std::vector<Term> terms = {};  // ascending
+  // How often each term occurs, so that a change of a few values need not read the others. Only of a document in parts
+  // that is not bad.
+  std::vector<uint64_t> counts = {};
   bool lacks_unique_terms = false;  // a value was too large to read, or they were too many. Not stored
 
   bool has(std::string_view term) const;
-  static void fields(auto& self, auto& io) { io(or_none(self.deadline, types::kNever), self.is_bad, self.terms); }
+  static void fields(auto& self, auto& io) {
+    io(or_none(self.deadline, types::kNever), self.is_bad, self.terms, appended(self.counts));
+  }
   bool operator==(const Row& other) const {
-    return deadline == other.deadline && is_bad == other.is_bad && terms == other.terms;
+    return deadline == other.deadline && is_bad == other.is_bad && terms == other.terms && counts == other.counts;
   }
 };
 
@@ -47,6 +53,9 @@ inline bool has_type_of(const api::IndexDefinition& index, const types::Record& 
 // Adds the bytes that it has scanned to `read_bytes`; all engines count the same.
 Result<std::optional<Row>> row_of(const api::IndexDefinition& index, types::Store& store, std::string_view encoded_key,
                                   const types::Record& record, size_t* read_bytes = nullptr);
+// The same with only the unique fields, which is enough for claims.
+Result<std::optional<Row>> unique_row_of(const api::IndexDefinition& index, types::Store& store,
+                                         std::string_view encoded_key, const types::Record& record);
 
 // A JSON command has changed the parts of a document. The store has them as they are right after it.
 struct DocumentChange {

@@ -321,7 +321,7 @@ Result<std::vector<std::string>> BatchRun::claims_of(const api::IndexDefinition&
   std::vector<std::string> claims;
   FLUX_TRY(const std::optional<Record> record, state_.draft.find(key));
   if (!record) return claims;
-  FLUX_TRY(const std::optional<index::Row> row, index::row_of(index, state_.draft, key, *record));
+  FLUX_TRY(const std::optional<index::Row> row, index::unique_row_of(index, state_.draft, key, *record));
   if (row && row->lacks_unique_terms)
     return nothing_written(
         ErrorCode::kTooLarge,

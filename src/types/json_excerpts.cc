@@ -11,6 +11,14 @@ struct Frame {
   size_t end = 0;
   std::string opening = {};
   std::string closing = {};
+  size_t levels = 0;           // of the arrays and objects around it
+  size_t last_bracket_at = 0;  // in `opening`
+
+  // Whether all of an excerpt's own bytes are children of the innermost array or object. If they close that one and
+  // open another, the children behind the frame have another parent, too.
+  bool holds_children(std::string_view excerpt) const {
+    return check(excerpt.substr(last_bracket_at, excerpt.size() - last_bracket_at - (levels - 1))).ok();
+  }
 };
 
 // Widens the frame to the ends of the links that it cuts. Where it begins or ends at a comma, a null stands for the
@@ -32,9 +40,11 @@ std::optional<Frame> frame_in(Parts& parts, Link link, size_t offset, Frame fram
   if (!link.is_branch() || frame.first <= offset || frame.end >= offset + link.bytes) return std::nullopt;
   const Branch branch = parts.read_branch(link);
   offset += branch.label.size() + 1;
-  if (frame.first < offset || frame.closing.size() >= kDepthMax) return std::nullopt;
+  if (frame.first < offset || frame.levels >= kDepthMax) return std::nullopt;
   frame.opening += branch.label + (branch.is_object ? '{' : '[');
   frame.closing.insert(0, branch.is_object ? "}" : "]");
+  frame.last_bracket_at = frame.opening.size() - 1;
+  ++frame.levels;
   for (size_t at = offset; const Link& child : branch.links) {
     if (at < frame.first && frame.end < at + child.bytes) {
       if (std::optional<Frame> inner = frame_in(parts, child, at, frame)) return inner;
@@ -68,8 +78,7 @@ std::optional<Excerpts> excerpts_of(Parts& parts, std::string_view edits) {
     at = splice.offset - frame->first + splice.added.size();
   }
   excerpts.before.append(text, at).append(frame->closing);
-  // The ends of the frame may have been inside a value before.
-  if (!check(excerpts.before).ok() || !check(excerpts.after).ok()) return std::nullopt;
+  if (!frame->holds_children(excerpts.before) || !frame->holds_children(excerpts.after)) return std::nullopt;
   return excerpts;
 }
 

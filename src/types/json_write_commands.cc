@@ -131,15 +131,16 @@ struct JsonSetMany {
   void run(Keys& keys, Answer& answer) const {
     json::Budget budget(keys);
     uint64_t bytes = 0;  // that stay in memory until the command ends
+    bool has_all = true;
     for (size_t place = 0; place < puts.size() && keys.ok(); ++place) {
       String& string = keys.open<String>(place);
       string.detach();
-      JsonPut(keys, budget, place, puts[place].path, puts[place].value).run(JsonPut::Way::kSet, "json.mset");
+      has_all &= JsonPut(keys, budget, place, puts[place].path, puts[place].value).run(JsonPut::Way::kSet, "json.mset");
       if ((bytes += string.size()) <= api::kWholeStringBytesMax) continue;
       keys.check({ErrorCode::kTooLarge, fmt::format("the documents of JSON.MSET may have {} MiB together",
                                                     api::kWholeStringBytesMax / 1_MiB)});
     }
-    answer.ok();
+    has_all || keys.cluster_version() < kVersion4 ? answer.ok() : answer.null();
   }
 };
 

@@ -153,3 +153,23 @@ def test_a_dumped_document_is_restored_as_a_document_and_by_redis_as_a_string():
             redis.Redis(port=peer.port).restore(name, 0, client.dump(name))
             assert redis.Redis(port=peer.port).get(name) == text.encode()
         assert documents_of(Client(gateway.resp)) == sorted([*texts, *documents])
+
+
+def test_changes_of_a_large_document_share_the_work_of_its_index():
+    text = text_of({"id": 1, "n": 0, "lines": [{"q": place % 10, "pad": "x" * 60} for place in range(30_000)]})
+    with Cluster(1) as cluster:
+        node, client = cluster.nodes[0], redis.Redis(port=cluster.nodes[0].resp)
+
+        def cost_of(count, *words):
+            pipeline, before = client.pipeline(transaction=False), node.processor_seconds()
+            for _ in range(count):
+                pipeline.execute_command(*words)
+            pipeline.execute()
+            return node.processor_seconds() - before
+        client.execute_command(*"FT.CREATE i ON JSON SCHEMA $.lines[*].q AS q NUMERIC".split())
+        whole = cost_of(1, "JSON.SET", "k", "$", text) + cost_of(1, "JSON.SET", "k", "$", text)
+        assert cost_of(500, "JSON.NUMINCRBY", "k", "$.lines[15000].q", 1) < 10 * whole
+        assert client.execute_command("FT.SEARCH", "i", "@q:[500 500]", "NOCONTENT") == [1, b"k"]
+        client.execute_command(*"FT.CREATE u ON JSON SCHEMA $.id AS id NUMERIC UNIQUE $.lines[*].q AS q NUMERIC".split())
+        cost_of(1, "JSON.SET", "k", "$", text)
+        assert sum(cost_of(1, "JSON.NUMINCRBY", "k", "$.n", 1) for _ in range(100)) < 10 * whole

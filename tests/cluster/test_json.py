@@ -52,6 +52,7 @@ def test_programs_and_several_groups():
     with Cluster(1, flags=SPREAD) as cluster:
         client, keys = Client(cluster.nodes[0].resp), [f"k{number}" for number in range(12)]
         assert client("JSON.MSET", *(word for key in keys for word in (key, "$", '{"n":1}'))) == "OK"
+        assert client("JSON.MSET", keys[0], "$.n", 1, keys[1], "$.no.parent", 1) is None
         assert "at the root" in client("JSON.MSET", *(word for key in [*keys, "none"] for word in (key, "$.n", "2")))
         assert client("HSET hash a b") == 1
         assert client("JSON.MGET", *keys, "none", "hash", "$.n") == ["[1]"] * 12 + [None, None]
