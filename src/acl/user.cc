@@ -9,7 +9,7 @@ namespace flux::acl {
 namespace {
 
 // The databases that a command uses.
-enum class Reach : uint8_t { kNone, kOwn, kSelected, kAll };
+enum class Reach : uint8_t { kNone, kOwn, kFirst, kSelected, kAll };
 
 Reach reach_of(CommandId id) {
   static const std::vector<Reach> kReaches = [] {
@@ -19,8 +19,9 @@ Reach reach_of(CommandId id) {
       const bool has_keys = (command.categories & of_keys) != 0 || command.first_key != 0;
       reaches.push_back(has_keys && !command.name.starts_with("function") ? Reach::kOwn : Reach::kNone);
     }
-    for (const char* const name : {"watch", "cluster|getkeysinslot", "cluster|countkeysinslot"})
-      reaches[find_command(name)] = Reach::kOwn;
+    reaches[find_command("watch")] = Reach::kOwn;
+    for (const char* const name : {"cluster|getkeysinslot", "cluster|countkeysinslot"})
+      reaches[find_command(name)] = Reach::kFirst;
     for (const char* const name : {"flushall", "flux.backup", "flux.restore", "flux.cluster"})
       reaches[find_command(name)] = Reach::kAll;
     reaches[find_command("select")] = Reach::kSelected;
@@ -34,6 +35,7 @@ Reach reach_of(CommandId id) {
 std::string_view Decision::database_of(const Use& use) const {
   const Reach reach = reach_of(use.command);
   if (reach == Reach::kAll) return "*";
+  if (reach == Reach::kFirst) return "0";
   const std::string_view name = reach == Reach::kSelected ? use.first_argument
                                 : place == 1              ? use.other_database.value_or("")
                                                           : use.database;
@@ -118,9 +120,10 @@ bool Grants::Compiled::allows_database(std::string_view database) const {
 }
 
 std::optional<size_t> Grants::Compiled::denied_database(const Use& use) const {
-  const Reach reach = databases ? reach_of(use.command) : Reach::kNone;
+  const Reach reach = !databases ? Reach::kNone : use.changes_database ? Reach::kOwn : reach_of(use.command);
   if (reach == Reach::kNone) return std::nullopt;
   if (reach == Reach::kAll) return 0;
+  if (reach == Reach::kFirst) return allows_database("0") ? std::nullopt : std::optional<size_t>(0);
   if (use.other_database && !allows_database(*use.other_database)) return 1;
   if (use.is_in_any_database && !databases->empty()) return std::nullopt;
   if (allows_database(reach == Reach::kSelected ? use.first_argument : use.database)) return std::nullopt;

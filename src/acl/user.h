@@ -32,6 +32,8 @@ struct Use {
   std::string_view database = {};
   // Another one that the command uses, as MOVE does.
   std::optional<std::string_view> other_database = {};
+  // The command has no keys, but this use of it changes `database`.
+  bool changes_database = false;
   // The check is only a first one, and a later one will know the database.
   bool is_in_any_database = false;
   // Every `key_step`-th text is a key, from the first one on.

@@ -39,14 +39,16 @@ def test_commands_programs_and_moves_stay_in_the_databases_of_the_user():
         assert "resetchannels db=1,3 +@all" in root("ACL LIST")[1] and "db=1,3" in root("ACL GETUSER u")
         for server in cluster.nodes[0], gateway:
             client = logged_in(server)
-            for line in (*IN_DATABASE, "FLUSHDB", "MOVE k 1", "COPY k j DB 1", "SELECT 2", "SELECT named", "SELECT 0"):
+            for line in (*IN_DATABASE, "FLUSHDB", "MOVE k 1", "COPY k j DB 1", "SELECT 2", "SELECT named", "SELECT 0",
+                         "CONFIG SET maxmemory-policy allkeys-random"):
                 assert is_refused(client(line)), line
-            assert client("PING") == "PONG"
+            assert client("PING") == "PONG" and client("SWAPDB 1 3") == client("SWAPDB 3 1") == "OK"
             assert [client(line) for line in ("MULTI", "SELECT 1", "GET k", "EXEC")][-1] == ["OK", "of 1"]
-            for line in IN_DATABASE:
+            for line in *IN_DATABASE, "CONFIG SET maxmemory-policy volatile-lru":
                 assert not is_refused(client(line)), line
             assert "k" in client("KEYS *") and "k" in client("SCAN 0 COUNT 100")[1] and client("RANDOMKEY")
-            for line in ("MOVE k 0", "MOVE k 2", "COPY k j DB 0", "SWAPDB 1 2", "SWAPDB 0 1", "FLUSHALL"):
+            for line in ("MOVE k 0", "MOVE k 2", "COPY k j DB 0", "SWAPDB 1 2", "SWAPDB 0 1", "FLUSHALL",
+                         "CLUSTER COUNTKEYSINSLOT 7629"):
                 assert is_refused(client(line)), line
             for calls in ("redis.call('select', 0)", "redis.call('move', 'k', 2)", "redis.call('flushall')"):
                 assert "Error" in client("EVAL", calls, 0), calls

@@ -135,13 +135,13 @@ Status check_script(Principal& principal, const api::Script& script, std::string
   // The commands of the script are judged in the keyspace that it names.
   if (account != nullptr && call && call->keyspace != database && !account->user.named_databases().empty())
     return {ErrorCode::kPermissionDenied, "the script names another keyspace than its request"};
-  if (call && call->is_function) {
-    return principal.check({.command = call->is_read_only ? id<"fcall_ro">() : id<"fcall">(), .database = database});
-  }
+  // A script can select any database of its user, so the one in which it begins does not matter.
+  const auto use = [](acl::CommandId way) { return acl::Use{.command = way, .is_in_any_database = true}; };
+  if (call && call->is_function) return principal.check(use(call->is_read_only ? id<"fcall_ro">() : id<"fcall">()));
   for (const acl::CommandId way : {id<"evalsha">(), id<"eval_ro">(), id<"evalsha_ro">()}) {
-    if (account != nullptr && account->user.may({.command = way, .database = database})) return {};
+    if (account != nullptr && account->user.may(use(way))) return {};
   }
-  return principal.check({.command = id<"eval">(), .database = database});
+  return principal.check(use(id<"eval">()));
 }
 
 using Commands = absl::InlinedVector<acl::CommandId, 6>;

@@ -7,8 +7,10 @@
 #include <map>
 
 #include "api/command_scope.h"
+#include "api/dropped_keyspace.h"
 #include "api/errors.h"
 #include "api/feed.h"
+#include "api/functions.h"
 #include "api/key_text.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
@@ -326,7 +328,19 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (login == nullptr) return no_such_login();
     const api::AdminService* const admin = here.services.admin;
     if (admin != nullptr) FLUX_RETURN_IF_ERROR(admin->check_not_reserved(request.keyspace));
-    return check(login->principal, request, name_of(here, *login, request.keyspace, keyspace));
+    const std::string name = name_of(here, *login, request.keyspace, keyspace);
+    // The client may know a newer map. After this answer it finds that out, and tries again.
+    if (name.empty() && admin != nullptr && needs_name(*login, request.keyspace) &&
+        admin->groups_of(request.keyspace).empty())
+      return api::dropped_keyspace();
+    return check(login->principal, request, name);
+  }
+
+  // Whether the user's right to the keyspace depends on its name.
+  static bool needs_name(Login& login, api::KeyspaceRef keyspace) {
+    static const acl::CommandId kSelect = acl::find_command("select");
+    const access::AccountPtr& account = login.principal.account();
+    return account != nullptr && keyspace != api::kLibrariesKeyspace && !account->user.may({.command = kSelect});
   }
 
   // Returns the name of a keyspace for a check of rights, or nothing. Only a gateway claims one, so the databases that

@@ -349,6 +349,10 @@ void config_set(Session& session, Arguments pairs) {
     if (equals_ignoring_case(pairs[i], kEvictionSetting)) {
       const Result<api::EvictionPolicy> named = api::parse_eviction_policy(shown(pairs[i + 1]));
       if (!named.ok()) return session.reply_error(set_failed(kEvictionSetting, named.status().message()));
+      const acl::Use use{
+          .command = session.command().rule, .database = session.keyspace_name(), .changes_database = true};
+      if (const Status right = session.principal().check(use); !right.ok())
+        return session.reply([&](Reply& reply) { reply.error(right); });
       if (std::exchange(policy, *named))
         return session.reply_error(set_failed(kEvictionSetting, "duplicate parameter"));
       continue;

@@ -147,7 +147,10 @@ class DoorRelayHost final : public RelayHost {
       unsubscribe(request.subscriber, kind, words.subspan(1));
       return done(std::string_view());
     }
-    if (Status status = user.check(use_of(*command, words)); !status.ok()) return done(std::move(status));
+    acl::Use use = use_of(*command, words);
+    if (command->name == "config|set" && words[2] == kEvictionSetting)
+      use.changes_database = true, use.database = words.back();
+    if (Status status = user.check(use); !status.ok()) return done(std::move(status));
     for (const SubscriptionKind kind : kSubscriptionKinds) {
       if (command->name == subscribe_command(kind)) return subscribe(user, request, kind, std::move(done));
     }
