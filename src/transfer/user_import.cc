@@ -1,6 +1,9 @@
 // The command `fluxctl import --users`.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <set>
+
 #include "api/key_text.h"
 #include "transfer/destination.h"
 #include "transfer/events.h"
@@ -34,6 +37,22 @@ struct UserPlan {
   std::vector<std::string> notes;
 };
 
+// Puts the users without roles first, because a role must exist before its users.
+Status order_by_roles(std::vector<ImportedUser>& users, std::span<const ImportedUser> present) {
+  std::ranges::stable_partition(users, [](const ImportedUser& each) { return each.rights.roles.empty(); });
+  std::set<std::string_view> names;
+  for (const ImportedUser& user : present) names.insert(user.name);
+  for (const ImportedUser& user : users) {
+    for (const std::string& role : user.rights.roles) {
+      if (names.contains(role)) continue;
+      return invalid_argument(fmt::format("the role {} of {} is neither in the cluster nor in an earlier line",
+                                          api::key_text(role), api::key_text(user.name)));
+    }
+    names.insert(user.name);
+  }
+  return {};
+}
+
 // Nothing is changed unless all users can come.
 Result<UserPlan> plan_users(std::vector<ImportedUser> wanted, std::span<const ImportedUser> present, bool skips) {
   UserPlan plan;
@@ -50,6 +69,10 @@ Result<UserPlan> plan_users(std::vector<ImportedUser> wanted, std::span<const Im
       if (!skips) return Status(ErrorCode::kPrecondition, note + "; --skip-unsupported goes on without them");
       plan.notes.push_back(note + ", so they are left out.");
     }
+    if (reads_documents_only_as_strings(user.rights)) {
+      plan.notes.push_back(fmt::format(
+          "The user {} may not run JSON.GET, but can read documents with GET: they are strings here.", name));
+    }
     withhold_own_commands(user.rights);
     const auto same = std::ranges::find(present, user.name, &ImportedUser::name);
     if (same == present.end()) {
@@ -61,6 +84,7 @@ Result<UserPlan> plan_users(std::vector<ImportedUser> wanted, std::span<const Im
                     fmt::format("the cluster has a user {} with other rights; ACL DELUSER removes it", name));
     }
   }
+  FLUX_RETURN_IF_ERROR(order_by_roles(plan.new_users, present));
   return plan;
 }
 

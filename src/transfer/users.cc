@@ -3,6 +3,7 @@
 #include <fmt/core.h>
 
 #include <algorithm>
+#include <array>
 #include <ranges>
 #include <set>
 
@@ -11,6 +12,7 @@
 #include "base/text.h"
 #include "base/text_file.h"
 #include "base/values.h"
+#include "server/access/secret.h"
 
 namespace flux::transfer {
 namespace {
@@ -41,6 +43,31 @@ std::string without_unknown_commands(std::string_view modifier, std::vector<std:
   return is_selector ? '(' + known + ')' : known;
 }
 
+// Carries out a modifier that begins with one of >, <, # and !, as Redis does. FluxKV salts its hashes, so only the
+// passwords that stay in the end may be sent to it.
+Status change_passwords(const std::string& modifier, std::vector<std::string>& passwords) {
+  const auto hash_in = [](const std::string& each) {
+    const bool is_secret = each.starts_with('>') || each.starts_with('<');
+    return is_secret ? server::access::sha256_hex(each.substr(1)) : each.substr(1);
+  };
+  const std::string hash = hash_in(modifier);
+  const bool was_there = std::erase_if(passwords, [&](const std::string& each) { return hash_in(each) == hash; }) > 0;
+  if (modifier.starts_with('<') || modifier.starts_with('!'))
+    return was_there ? Status() : invalid_argument("the password that it removes does not exist");
+  if (modifier.starts_with('#')) FLUX_RETURN_IF_ERROR(acl::Rules().apply(modifier));
+  std::erase(passwords, "nopass");
+  passwords.push_back(modifier);
+  return {};
+}
+
+Status apply_modifier(const std::string& modifier, ImportedUser& user) {
+  if (modifier.find_first_of("><#!") == 0) return change_passwords(modifier, user.passwords);
+  const std::string word = lower(modifier);
+  if (word == "nopass" || word == "resetpass" || word == "reset") user.passwords.clear();
+  if (word == "nopass") user.passwords.push_back(word);
+  return user.rights.apply(without_unknown_commands(modifier, user.unknown));
+}
+
 Result<ImportedUser> read_user(std::span<const std::string_view> words) {
   if (words.size() < 2 || lower(words[0]) != "user") return invalid_argument("it does not begin with 'user NAME'");
   if (!acl::is_user_name(words[1])) return invalid_argument("the name of the user has a zero byte or a space");
@@ -49,32 +76,36 @@ Result<ImportedUser> read_user(std::span<const std::string_view> words) {
   const Result<std::vector<std::string>> modifiers = acl::join_selectors({words.begin() + 2, words.end()});
   if (!modifiers.ok()) return invalid_argument("a parenthesis is not closed");
   for (const auto& [place, modifier] : std::views::enumerate(*modifiers)) {
-    const std::string word = lower(modifier);
-    const bool has_secret = modifier.starts_with('>') || modifier.starts_with('<');
-    if (has_secret || modifier.starts_with('#') || modifier.starts_with('!') || word == "nopass" || word == "resetpass")
-      user.passwords.push_back(modifier);
-    if (word == "reset") user.passwords.clear();
-    if (has_secret) continue;
     // A word that is no rule may be a part of a password.
-    if (const Status status = user.rights.apply(without_unknown_commands(modifier, user.unknown)); !status.ok())
+    if (const Status status = apply_modifier(modifier, user); !status.ok())
       return invalid_argument(fmt::format("rule {} of {}: {}", place + 1, api::key_text(user.name), status.message()));
   }
   user.rights.nopass = false;
-  user.rights.passwords.clear();
   return user;
+}
+
+bool allows(const acl::Rules& rules, std::string_view command) {
+  const acl::User user("", std::make_shared<const acl::Grants>(rules), {});
+  return user.may({.command = acl::find_command(command), .is_in_any_database = true});
 }
 
 }  // namespace
 
+bool reads_documents_only_as_strings(const acl::Rules& rules) {
+  const std::string text = rules.text();
+  return (text.contains(" -@json") || text.contains(" -json.get")) && allows(rules, "get") &&
+         !allows(rules, "json.get");
+}
+
 void withhold_own_commands(acl::Rules& rules) {
-  const auto allows = [](const acl::Rules& of, std::string_view command) {
-    return acl::User("", std::make_shared<const acl::Grants>(of), {}).may({.command = acl::find_command(command)});
-  };
   if (allows(rules, "acl|setuser")) return;
   const auto withhold = [&](acl::Selector& selector) {
     acl::Rules alone;
     alone.root = selector;
-    for (const std::string name : {"flux.backup", "flux.cluster", "flux.restore"}) {
+    std::vector<std::string> names = {"flux.backup", "flux.cluster", "flux.restore"};
+    if (!allows(alone, "get") || !(allows(alone, "scan") || allows(alone, "keys")))
+      names.append_range(std::array{"flux.scan", "flux.watch"});
+    for (const std::string& name : names) {
       if (allows(alone, name) && !std::ranges::contains(selector.commands, '+' + name))
         selector.commands.push_back('-' + name);
     }

@@ -20,8 +20,11 @@ struct ImportedUser {
 };
 
 // FluxKV's own commands of @admin pass all other rules. So +@all may give them only to a user who could take them
-// anyway.
+// anyway. Those of @read list keys with their values, so they go only with GET and with SCAN or KEYS.
 void withhold_own_commands(acl::Rules& rules);
+
+// Whether the rules take JSON.GET away by name or category, and leave GET.
+bool reads_documents_only_as_strings(const acl::Rules& rules);
 
 // Takes the bytes of a file. kInvalidArgument names the line and the cause, but no secret.
 Result<std::vector<ImportedUser>> read_users(std::string_view bytes);

@@ -1,4 +1,6 @@
 """Goal: the users of a Redis come with their passwords and rights, from the server or from its ACL file."""
+import hashlib
+
 from cluster import Cluster
 from test_queues import Client
 from transfers import Source
@@ -68,3 +70,31 @@ def test_a_mistake_changes_no_user_and_shows_no_password():
         assert "user a on nopass resetchannels db=1 -@all +@json" in root("ACL LIST")
         file.write_text("")
         assert "no line" in cluster.ctl("import", "--users", str(file), ok=False)
+
+
+def test_a_user_who_may_not_list_or_read_keys_cannot_do_so_with_the_commands_of_fluxkv():
+    with Cluster(1) as cluster:
+        file, port = cluster.dir / "users.acl", cluster.nodes[0].resp
+        rules = {"reader": "+@read db=0", "blind": "+@read -scan -keys -@json", "counter": "+@read -get"}
+        file.write_text("".join(f"user {name} on >secret ~* {each}\n" for name, each in rules.items()))
+        assert "The user blind may not run JSON.GET" in cluster.ctl("import", "--users", str(file))
+        for name in rules:
+            assert (Client(port)(f"ACL DRYRUN {name} FLUX.SCAN a z") == "OK") == (name == "reader"), name
+            assert ("-flux.watch" in str(Client(port)(f"ACL GETUSER {name}"))) == (name != "reader"), name
+
+
+def test_passwords_and_roles_are_checked_before_the_first_user_is_created():
+    with Cluster(1) as cluster:
+        file, port = cluster.dir / "users.acl", cluster.nodes[0].resp
+        digest = hashlib.sha256(b"old").hexdigest()
+        for mistake in ">y <z", f">y !{digest}", "as:nobody":
+            file.write_text(f"user a on >x +@all\nuser b on {mistake}\n")
+            for flags in (), ("--dry-run",):
+                cluster.ctl("import", "--users", str(file), *flags, ok=False)
+        assert Client(port)("ACL USERS") == ["default"]
+        file.write_text(f"user a on >old !{digest} >new as:role\nuser b on #{digest} >new <old\n"
+                        "user c on nopass >old <old\nuser role off +ping\n")
+        cluster.ctl("import", "--users", str(file))
+        logins = {(name, secret) for name in "abc" for secret in ("old", "new")
+                  if Client(port)("AUTH", name, secret) == "OK"}
+        assert logins == {("a", "new"), ("b", "new")}
