@@ -58,6 +58,15 @@ Result<std::string> write_dump(api::ValueType type, std::string_view contents, b
   return payload;
 }
 
+Result<std::string> write_dump_of_module(std::string_view document) {
+  std::string payload;
+  const auto one_piece = [&](PieceVisitor visit) { return visit({.contents = document}), Status(); };
+  const Value value{.for_each_piece = one_piece, .is_document = true};
+  FLUX_RETURN_IF_ERROR(write_value({payload, [] {}}, std::nullopt, value, Dialect::kRedis));
+  append_dump_footer(payload);
+  return payload;
+}
+
 void append_dump_footer(std::string& body, uint16_t version) {
   Encoder(body).u16(version);
   Encoder(body).u64(crc64(body));
@@ -86,6 +95,13 @@ bool is_large_string(std::string_view body) {
   return compressed_size == in.remaining() && size > api::kWholeStringBytesMax && size <= api::kStringBytesMax;
 }
 
+bool has_document_mark(std::string_view body) {
+  Input in(body);
+  if (in.u8() != kString) return false;
+  in.skip_string();
+  return in.ok() && in.raw(in.remaining()) == kDocumentMark;
+}
+
 bool is_unread_document(std::string_view payload) {
   Input in(payload);
   const uint64_t id = in.u8() == kModule ? in.length() : 0;
@@ -105,10 +121,7 @@ std::optional<DumpedValue> read_dump_body(std::string_view body) {
   const Loss loss = read_value(in, type, family_of_body(body), pieces);
   const bool has_more = value && value->type == api::ValueType::kStream && in.remaining() > 0;
   if (has_more && !take_own_records(in, value->contents)) return std::nullopt;
-  if (value && type == kString && in.remaining() > 0) {
-    if (in.raw(kDocumentMark.size()) != kDocumentMark) return std::nullopt;
-    value->is_document = true;
-  }
+  if (value && has_document_mark(body)) value->is_document = true, in.raw(kDocumentMark.size());
   if (!in.done() || !loss.what.empty() || !value || repeats_member(*value)) return std::nullopt;
   return value;
 }

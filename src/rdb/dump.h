@@ -29,6 +29,8 @@ struct DumpedValue {
 
 // The payload has the oldest version of Redis that has the value.
 Result<std::string> write_dump(api::ValueType type, std::string_view contents, bool is_document = false);
+// The payload that a server with the module for JSON gives for a document.
+Result<std::string> write_dump_of_module(std::string_view document);
 // Makes a body a payload.
 void append_dump_footer(std::string& body, uint16_t version = kVersionOfRedis70);
 // Returns the body of a payload, or nothing if its version or checksum is wrong.
@@ -37,6 +39,8 @@ std::optional<std::string_view> body_of_dump(std::string_view payload);
 Family family_of_body(std::string_view body);
 // Whether the body has a compressed string that is larger than a value may be.
 bool is_large_string(std::string_view body);
+// Whether the body is a string with kDocumentMark behind it.
+bool has_document_mark(std::string_view body);
 // Whether a payload has a JSON document that only JSON.GET at its server can tell.
 bool is_unread_document(std::string_view payload);
 // Returns nothing if the body is malformed, has a part that would be lost, or is larger than a command may be.

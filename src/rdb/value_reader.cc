@@ -1,5 +1,7 @@
 #include "rdb/value_reader.h"
 
+#include <fmt/core.h>
+
 #include <bit>
 #include <cmath>
 
@@ -8,6 +10,7 @@
 #include "rdb/stream.h"
 #include "types/answer.h"
 #include "types/args.h"
+#include "types/json.h"
 
 namespace flux::rdb {
 namespace {
@@ -181,17 +184,23 @@ class ValueReader {
 
   Loss read_module_value() {
     const uint64_t id = in_.length();
-    if (id == kDocumentAsText) return read_document(), Loss();
+    if (id == kDocumentAsText) return read_document();
     in_.skip_module_fields();
     if (is_document_type(id)) return {.what = std::string(kUnreadDocument), .is_whole = true};
     return {.what = "a value of the module type " + module_type_name(id), .is_whole = true};
   }
 
-  void read_document() {
-    if (in_.length() != kStringField) return in_.fail();
+  Loss read_document() {
+    if (in_.length() != kStringField) return in_.fail(), Loss();
     const std::string_view text = in_.string(name_);
-    if (in_.length() != kEndOfFields || !in_.ok()) return in_.fail();
-    pieces_.pass_string(text, true);
+    if (in_.length() != kEndOfFields || !in_.ok()) return in_.fail(), Loss();
+    const std::string_view fault = text.size() > api::kValueBytesMax ? "of more than 16 MiB"
+                                   : types::json::check(text).ok()   ? ""
+                                   : types::json::is_too_deep(text)  ? "with more than 128 levels"
+                                                                     : "whose text is malformed";
+    pieces_.pass_string(text, fault.empty());
+    return fault.empty() ? Loss()
+                         : Loss{.what = fmt::format("a JSON document {} (but for its text as a string)", fault)};
   }
 
   Loss skip_array() {

@@ -146,9 +146,7 @@ Status Comparison::compare_surplus(uint64_t database) {
       FLUX_TRY(const tool::RespReply exists, master_.receive());
       if (exists.integer == 0) surplus.push_back(std::move(key));
     }
-    const size_t before = suspect_count();
     FLUX_RETURN_IF_ERROR(compare(database, surplus));
-    surplus_count_ += suspect_count() - before;
     return suspect_count() > kSuspectsMax ? check_equal() : Status();
   });
 }
@@ -243,6 +241,7 @@ Status Comparison::compare_some(uint64_t database, std::span<const std::string> 
       continue;
     }
     const bool is_changing = earlier == nullptr || earlier->digest != theirs[i].digest;
+    if (!is_changing && !theirs[i].exists) surplus_.emplace(database, keys[i]);
     follower_.doubt(database, keys[i], is_changing);
     suspects_[database][keys[i]] = {theirs[i].digest, is_changing};
   }

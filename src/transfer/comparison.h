@@ -29,8 +29,8 @@ class Comparison {
   Result<uint64_t> compare_all();
   // Compares the keys of a database that only the copy has.
   Status compare_surplus(uint64_t database);
-  // The number of those that were still there when they were compared.
-  size_t surplus_count() const { return surplus_count_; }
+  // The number of keys that only the copy had at two looks in a row. Some may just come and go at the source.
+  size_t surplus_count() const { return surplus_.size(); }
   // Compares the suspects again. After `dumped_bytes_max`, those that keep changing at the source are compared by
   // length.
   Status compare_suspects(int64_t dumped_bytes_max = INT64_MAX);
@@ -61,7 +61,7 @@ class Comparison {
   Suspects suspects_;
   Suspects earlier_;  // of the round before
   std::set<std::pair<uint64_t, std::string>> by_length_;
-  size_t surplus_count_ = 0;
+  std::set<std::pair<uint64_t, std::string>> surplus_;
   int64_t dumped_bytes_left_ = INT64_MAX;
 };
 

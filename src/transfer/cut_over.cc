@@ -87,7 +87,8 @@ class CutOver {
       text += fmt::format("\nIt has compared only type and length of {}.", tool::counted(by_length, "key"));
     size_t surplus = 0;
     for (const Side& side : sides_) surplus += side.comparison->surplus_count();
-    if (surplus > 0) text += fmt::format("\nIt has deleted {} that only the copy had.", tool::counted(surplus, "key"));
+    if (surplus > 0)
+      text += fmt::format("\nFor a while, only the copy had {}. No such key is left.", tool::counted(surplus, "key"));
     if (has_skipped_) text += "\nIt lacks what --skip-unsupported has left out, which the log of the import names.";
     if (has_writers_)
       text += "\nThe source has changed meanwhile, so its writers still run. Their next writes do not come.";

@@ -88,8 +88,9 @@ std::optional<uint64_t> digest_of(std::string_view key, std::string_view payload
   const uint8_t type = in.u8();
   const rdb::Loss loss = rdb::read_value(in, type, rdb::family_of_body(*body), pieces);
   const bool has_place = !loss.is_whole && rdb::excess_of(key.size(), type, pieces).empty();
-  // The digest has none of the records that FluxKV adds to a stream.
-  const bool is_whole = in.done() || in.raw(rdb::kOwnRecordsMark.size()) == rdb::kOwnRecordsMark;
+  // The digest has neither the mark that FluxKV adds to a document, nor the records that it adds to a stream.
+  const bool is_whole =
+      in.done() || rdb::has_document_mark(*body) || in.raw(rdb::kOwnRecordsMark.size()) == rdb::kOwnRecordsMark;
   return is_whole && has_place ? std::optional(digest.sum()) : std::nullopt;
 }
 

@@ -18,6 +18,7 @@
 #include "rdb/file_writer.h"
 #include "tool/output.h"
 #include "transfer/destination.h"
+#include "transfer/dialects.h"
 #include "transfer/etcd_export.h"
 #include "transfer/events.h"
 #include "transfer/libraries.h"
@@ -127,12 +128,16 @@ struct Written {
   uint64_t with_producers = 0;  // streams
   uint64_t documents = 0;
   uint64_t json_as_strings = 0;
+  uint64_t refused_documents = 0;  // that the module would not load
+  std::string first_refused;
 
   void add(const Written& more) {
     keys += more.keys;
     with_producers += more.with_producers;
     documents += more.documents;
     json_as_strings += more.json_as_strings;
+    if (refused_documents == 0) first_refused = more.first_refused;
+    refused_documents += more.refused_documents;
   }
 };
 
@@ -145,6 +150,14 @@ Result<bool> holds_json(const engine::Snapshot& snapshot, std::string_view encod
   FLUX_TRY(const std::string_view text, types::whole_string(store, encoded_key, record, buffer));
   const size_t first = text.find_first_not_of(" \t\r\n");
   return first != std::string_view::npos && (text[first] == '{' || text[first] == '[') && types::json::check(text).ok();
+}
+
+Result<bool> would_module_load(const engine::Snapshot& snapshot, std::string_view encoded_key,
+                               const kv::Record& record) {
+  kv::SnapshotStore store(snapshot);
+  std::string buffer;
+  FLUX_TRY(const std::string_view text, types::whole_string(store, encoded_key, record, buffer));
+  return is_document_for_modules(text);
 }
 
 Result<Written> write_slice(rdb::FileWriter& writer, const backup::Slice& slice, uint64_t database, WallMillis now,
@@ -165,9 +178,13 @@ Result<Written> write_slice(rdb::FileWriter& writer, const backup::Slice& slice,
     };
     const std::string_view key = api::decoded_key(it->key());
     FLUX_TRY(const bool is_json, holds_json(*slice.snapshot, it->key(), record));
-    const bool is_document =
+    const bool is_wanted =
         is_json && std::ranges::any_of(documents, [key](const std::string& each) { return glob_match(each, key); });
-    if (is_json) ++(is_document ? written.documents : written.json_as_strings);
+    // One document that the module refuses would keep the server from loading the file.
+    FLUX_TRY(const bool is_document,
+             is_wanted ? would_module_load(*slice.snapshot, it->key(), record) : Result<bool>(false));
+    if (is_wanted && !is_document && written.refused_documents == 0) written.first_refused = key.substr(0, 128);
+    if (is_json) ++(is_document ? written.documents : is_wanted ? written.refused_documents : written.json_as_strings);
     const Status added = writer.add_key(database, key, record.deadline, {record.type, for_each_piece, is_document});
     if (added.code() == ErrorCode::kUnsupported) {
       return invalid_argument(
@@ -228,6 +245,12 @@ class Export {
           "writes such keys as documents.",
           tool::counted(all.json_as_strings, "string"));
     }
+    if (all.refused_documents > 0) {
+      text += fmt::format(
+          "\nThe file has {} as strings, such as {}: the module refuses half of a surrogate pair, and a number above "
+          "1e308.",
+          tool::counted(all.refused_documents, "document"), api::key_text(all.first_refused));
+    }
     const uint64_t without_idmp = options_.dialect == rdb::Dialect::kRedis86 ? 0 : all.with_producers;
     if (without_idmp > 0) {
       text += fmt::format(
@@ -244,6 +267,7 @@ class Export {
           {"as_of_ms", cut.time.value()},
           {"documents", all.documents},
           {"json_as_strings", all.json_as_strings},
+          {"refused_documents", all.refused_documents},
           {"streams_without_idmp", without_idmp},
           {"omitted_stores", boost::json::array(stores.begin(), stores.end())}});
     return {};

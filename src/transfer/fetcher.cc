@@ -34,12 +34,14 @@ rdb::Loss Fetched::read(rdb::PieceLimits limits, rdb::PieceVisitor visit) const 
   rdb::Loss unknown{.what = "a value in a format that this release does not know", .is_whole = true};
   const std::optional<std::string_view> body = rdb::body_of_dump(*payload);
   if (!body) return unknown;
-  rdb::PieceMaker pieces(limits, visit);
+  const bool is_marked = rdb::has_document_mark(*body);
+  const auto with_mark = [&](rdb::Piece piece) { return piece.is_document |= is_marked, visit(piece); };
+  rdb::PieceMaker pieces(limits, with_mark);
   rdb::Input in(*body);
   const uint8_t type = in.u8();
   rdb::Loss loss = rdb::read_value(in, type, rdb::family_of_body(*body), pieces);
   if (loss.is_whole || pieces.is_stopped()) return loss;
-  if (!in.done()) return unknown;
+  if (!in.done() && !is_marked) return unknown;
   const std::string_view excess = rdb::excess_of(key.size(), type, pieces);
   return excess.empty() ? loss : rdb::Loss{.what = std::string(excess), .is_whole = true};
 }
@@ -140,7 +142,7 @@ Status Fetcher::fetch_texts(uint64_t database, std::span<Fetched> values, Place 
              hang_up_after_error(fetch_first(database, std::span(keys).subspan(done), place, "JSON.GET")));
     for (Fetched& text : texts) {
       if (text.payload) {
-        FLUX_TRY(text.payload, rdb::write_dump(api::ValueType::kString, *text.payload, true));
+        FLUX_TRY(text.payload, rdb::write_dump_of_module(*text.payload));
       }
       *documents[done++] = std::move(text);
     }

@@ -10,6 +10,7 @@
 #include "server/resp/parser.h"
 #include "tool/output.h"
 #include "tool/wait.h"
+#include "transfer/dialects.h"
 #include "transfer/lanes.h"
 #include "transfer/rewriting.h"
 
@@ -285,10 +286,14 @@ Result<bool> StreamFollower::add_part_to(Step& step, commands::Arguments words) 
   }
   FLUX_RETURN_IF_ERROR(command.status());
   const bool is_write = command->kind == kWrite || command->kind == kWideWrite;
-  if (is_write && (!step.stale.empty() || ahead_.reaches(step.end))) {
+  // No comparison would find such a difference in the last writes before the cut-over, or in a large value.
+  const bool may_differ = is_write && may_have_other_effect(words);
+  if (may_differ && is_first_time(lower(words[0])))
+    log::info("{} may have another effect in FluxKV -> fetching its keys from the source", api::key_text(words[0]));
+  if (may_differ || (is_write && (!step.stale.empty() || ahead_.reaches(step.end)))) {
     FLUX_TRY(const KeysByDatabase keys, keys_of(*command));
     const bool reads_any_key = command->kind == kWideWrite && !command->other_database;
-    if (reads_any_key || is_out_of_step(step, keys)) return make_stale(step, keys), true;
+    if (may_differ || reads_any_key || is_out_of_step(step, keys)) return make_stale(step, keys), true;
   }
   const bool stands_alone = command->kind == kWideWrite || command->kind == kFlush || command->kind == kFlushAll;
   if (stands_alone && !step.writes.empty()) return false;

@@ -9,7 +9,6 @@
 #include "base/text.h"
 #include "commands/table.h"
 #include "commands/tree_call.h"
-#include "rdb/format.h"
 
 namespace flux::transfer {
 namespace {
@@ -117,7 +116,6 @@ Result<Translated> Translator::translate_write(commands::Arguments words) {
   keyspace_name_ = commands::keyspace_name(std::to_string(database_));
   result_ = {};
   failure_ = {};
-  // RESTORE takes no value of another module.
   plan(*command, words);
   if (failure_.code() == ErrorCode::kDataLoss || backup::may_pass(failure_.code())) return failure_;
   if (!failure_.ok())

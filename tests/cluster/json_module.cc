@@ -1,6 +1,6 @@
 // A module for Debian's Redis, which has none for JSON. It keeps whole texts under the type ReJSON-RL, and has
-// `JSON.SET KEY $ TEXT` and `JSON.GET KEY`. Its argument is the encoding: 3 saves the text, as RedisJSON and
-// valkey-json do, and any other one saves it backwards, so that only the module can read it.
+// `JSON.SET KEY PATH TEXT`, which ignores the path, and `JSON.GET KEY`. Its argument is the encoding: 3 saves the text,
+// as RedisJSON and valkey-json do, and any other one saves it backwards, so that only the module can read it.
 #include <algorithm>
 #include <cstdint>
 #include <string>

@@ -84,6 +84,9 @@ def test_the_cut_over_fetches_the_keys_whose_commands_have_other_results_here():
         source.client.sadd("names", *(f"name{number}" for number in range(200)))
         source.run("GEOSEARCHSTORE near places FROMLONLAT 13.1 52.1 BYRADIUS 900 km STOREDIST",
                    "SORT names BY none:* ALPHA STORE sorted", "SET n 1")
+        # The last writes before a cut-over are not compared, so these must be right without it.
+        follow.wait_applied(source)
+        assert_same(contents(source.port), contents(cluster.nodes[0].resp))
         source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('INCR', 'n')", 0)
         follow.cut_over()
         assert source.count("sync_full") == 1

@@ -76,3 +76,59 @@ def test_documents_of_any_encoding_are_followed_and_cut_over():
             assert_has_documents(raw_client(cluster.nodes[0].resp))
             assert raw_client(cluster.nodes[0].resp).get("spaced") == b'{"a": 1}'
             assert documents_of(raw_client(cluster.nodes[0].resp)) == sorted([*DOCUMENTS, b"restored", b"spaced"])
+
+
+def test_a_document_that_json_commands_would_refuse_comes_only_on_request_and_as_a_string():
+    beyond = {b"large": (b'["' + b"x" * (17 << 20) + b'"]', "more than 16 MiB"),
+              b"deep": (b"[" * 129 + b"]" * 129, "more than 128 levels")}
+    for encoding in 3, 4:
+        with Cluster(1) as cluster, source_with_module(cluster, encoding) as source:
+            for key, (text, _) in {**beyond, b"fine": (b"[" * 128 + b"]" * 128, "")}.items():
+                source.client.execute_command("JSON.SET", key, "$", text)
+            if encoding == 3:
+                refusal = cluster.ctl("import", source.save(), ok=False)
+                assert all(why in refusal for _, why in beyond.values()), refusal
+            with Follow(cluster, source.address, "--skip-unsupported") as follow:
+                follow.wait_caught_up()
+                assert "--skip-unsupported" in follow.cut_over()
+                assert all(why in follow.output() for _, why in beyond.values()), follow.output()
+            ours = raw_client(cluster.nodes[0].resp)
+            assert documents_of(ours) == [b"fine"] and all(ours.get(key) == text for key, (text, _) in beyond.items())
+
+
+def test_documents_of_another_fluxkv_stay_documents():
+    with Cluster(1) as source, Cluster(1) as cluster:
+        for key, text in DOCUMENTS.items():
+            raw_client(source.nodes[0].resp).execute_command("JSON.SET", key, "$", text)
+        with Follow(cluster, f"127.0.0.1:{source.nodes[0].resp}", "--scan") as follow:
+            follow.wait_caught_up()
+        assert documents_of(raw_client(cluster.nodes[0].resp)) == sorted(DOCUMENTS)
+
+
+def test_a_path_that_the_source_may_read_differently_is_not_repeated():
+    for encoding in 3, 4:
+        with Cluster(1) as cluster, source_with_module(cluster, encoding) as source, \
+                Follow(cluster, source.address) as follow:
+            follow.wait_caught_up()
+            paths = ["$.a[*]", "$.a[?(@!=2)]", "$..a", "$.a[-1]", "$.a[0:1]", "$['a','b']", ".*"]
+            for path in paths:
+                source.client.execute_command("JSON.SET", path, "$", '{"a":[1]}')
+            follow.wait_applied(source)
+            for path in paths:
+                source.client.execute_command("JSON.SET", path, path, "7")
+            follow.wait_applied(source)
+            assert raw_client(cluster.nodes[0].resp).mget(paths) == [b"7"] * len(paths)
+
+
+def test_an_export_leaves_the_documents_as_strings_that_would_keep_a_server_from_starting():
+    fine = [r'"\ud83d\ude00 \\ud83d \"1e999"', "[1e308,-1.5E+308,1e-999,0.0,true]", '{"\\u00e4":"\\\\"}']
+    refused = [r'"Hi \ud83d"', r'"\udc00"', r'{"\ud83d\u0041":1}', r'"\ud83d\ud83d"', "[1e999]", "0e999", "-2E+308",
+               "9" * 400]
+    with Cluster(1) as cluster:
+        ours, file = raw_client(cluster.nodes[0].resp), str(cluster.dir / "out.rdb")
+        for text in fine + refused:
+            ours.execute_command("JSON.SET", text, "$", text)
+        assert f"{len(refused)} documents as strings" in cluster.ctl("export", "--json", "*", file)
+        with source_with_module(cluster, 3, file=file) as back:
+            assert [back.client.type(text) for text in fine + refused] == \
+                [b"ReJSON-RL"] * len(fine) + [b"string"] * len(refused)

@@ -134,7 +134,7 @@ def test_a_key_that_only_the_copy_has_is_deleted_at_the_cut_over():
             follow.wait_caught_up()
             source.run("DEBUG POPULATE 2")  # replicas do not get these keys
             source.client.eval("redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'key:1')", 0)
-            assert "deleted 1 key that only the copy had" in follow.cut_over()
+            assert "only the copy had 1 key" in follow.cut_over()
         assert sorted(raw_client(cluster.nodes[0].resp).keys()) == [b"kept", b"key:0"]
 
 
