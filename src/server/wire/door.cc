@@ -10,7 +10,6 @@
 #include "api/dropped_keyspace.h"
 #include "api/errors.h"
 #include "api/feed.h"
-#include "api/functions.h"
 #include "api/key_text.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
@@ -330,17 +329,16 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     if (admin != nullptr) FLUX_RETURN_IF_ERROR(admin->check_not_reserved(request.keyspace));
     const std::string name = name_of(here, *login, request.keyspace, keyspace);
     // The client may know a newer map. After this answer it finds that out, and tries again.
-    if (name.empty() && admin != nullptr && needs_name(*login, request.keyspace) &&
-        admin->groups_of(request.keyspace).empty())
+    if (name.empty() && admin != nullptr && needs_name(*login) && admin->groups_of(request.keyspace).empty())
       return api::dropped_keyspace();
     return check(login->principal, request, name);
   }
 
-  // Whether the user's right to the keyspace depends on its name.
-  static bool needs_name(Login& login, api::KeyspaceRef keyspace) {
+  // Whether the user's right to a keyspace depends on its name.
+  static bool needs_name(Login& login) {
     static const acl::CommandId kSelect = acl::find_command("select");
     const access::AccountPtr& account = login.principal.account();
-    return account != nullptr && keyspace != api::kLibrariesKeyspace && !account->user.may({.command = kSelect});
+    return account != nullptr && !account->user.may({.command = kSelect});
   }
 
   // Returns the name of a keyspace for a check of rights, or nothing. Only a gateway claims one, so the databases that
@@ -555,7 +553,7 @@ class DoorImpl final : public Door, public net::PeerReceiver {
     const Result<api::OwnedRead> asked = api::OwnedRead::decode(body);
     if (!asked.ok()) return answer_read(here, call, {.status = as_argument(asked.status())});
     const api::ReadRequest request = asked->view(here.keys);
-    Status status = judge(here, login, access::check_script_read, request, {});
+    Status status = login != nullptr ? access::check_script_read(login->principal, request, {}) : no_such_login();
     if (status.ok() && here.services.catalog == nullptr) status = {ErrorCode::kUnsupported, "this node has no scripts"};
     if (!status.ok()) return answer_read(here, call, {.status = std::move(status)});
     here.services.catalog->read(request, [this, &here, call = std::move(call)](const api::ReadReply& reply) {

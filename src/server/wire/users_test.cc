@@ -1,6 +1,7 @@
 // Goal: each request of a wire client is judged by the login that it names, and clients without logins work as before.
 #include <gtest/gtest.h>
 
+#include "api/dropped_keyspace.h"
 #include "api/read_codec.h"
 #include "api/request_codec.h"
 #include "base/testing/expect_probe.h"
@@ -119,6 +120,27 @@ TEST_F(WireUsersTest, the_count_of_copies_needs_the_right_to_wait) {
   EXPECT_EQ(count(), ErrorCode::kPermissionDenied);
   set("alice", {"on", ">secret", "+wait"});
   EXPECT_EQ(count(), ErrorCode::kOk);
+}
+
+// A client tries again after that answer, and not after a refusal.
+TEST_F(WireUsersTest, a_node_that_lacks_the_keyspace_says_so_to_a_user_of_one_database) {
+  const auto read_in = [&](KeyspaceId keyspace) {
+    const std::string_view key = "a";
+    std::string body;
+    EXPECT_TRUE(
+        api::OwnedRead::encode({.what = api::GetRequest{.keys = {&key, 1}}, .keyspace = {.id = keyspace}}, body).ok());
+    api::OwnedReadReply reply;
+    EXPECT_TRUE(reply.decode(ask(WireMessage::kRead, body)).ok());
+    return reply.view().status;
+  };
+  set("alice", {"on", ">secret", "~*", "+@all", "db=1"});
+  log_in("alice", "secret");
+  for (const KeyspaceId keyspace : {KeyspaceId(3), KeyspaceId(9)}) {
+    admin.groups = {};
+    EXPECT_TRUE(api::is_dropped_keyspace(read_in(keyspace)));
+    admin.groups = {GroupId(1)};
+    EXPECT_EQ(read_in(keyspace).code(), ErrorCode::kPermissionDenied);
+  }
 }
 
 TEST_F(WireUsersTest, a_gateway_names_the_login_of_each_request) {
