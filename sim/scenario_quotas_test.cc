@@ -113,6 +113,22 @@ TEST(Scenario, large_writes_shorten_the_pause_between_the_scans_of_a_quota) {
   EXPECT_GE(measure(Micros(0)), 300'000U);
 }
 
+TEST(Scenario, writes_wait_for_the_scan_of_a_quota_although_its_thread_is_held_up) {
+  Nodes nodes(82, 1, [](size_t, node::NodeOptions& options) { options.engine = node::EngineKind::kRocksDb; });
+  ASSERT_TRUE(nodes.change(0, api::SetQuota{.keyspace = "default", .bytes = 2'000'000}).status.ok());
+  ASSERT_TRUE(nodes.put(0, "source", std::string(20'000, 'v')).ok());
+  nodes.pass(Millis(1'000));
+  nodes.watch([&] { nodes.loop(0).stall(30, Millis(20)); });
+  std::vector<Pending<api::WriteReply>> copies;
+  for (int number = 0; number < 400; ++number)
+    copies.push_back(nodes.begin_write(0, {api::Copy{.source = "source", .destination = std::to_string(number)}}));
+  ASSERT_TRUE(
+      nodes.until([&] { return std::ranges::all_of(copies, [](const auto& each) { return each->has_value(); }); }));
+  const auto made = std::ranges::count_if(copies, [](const auto& each) { return (*each)->status.ok(); });
+  EXPECT_GE(made, 95);
+  EXPECT_LE(made, 125);
+}
+
 }  // namespace
 
 }  // namespace flux::sim

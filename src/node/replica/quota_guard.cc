@@ -20,6 +20,8 @@ constexpr Micros kMeterStep = Millis(1);
 // The same for a meter whose last result may be far off.
 constexpr int64_t kHurriedPauseFactor = 3;
 constexpr Micros kHurriedStep = Millis(8);
+// Writes wait for so many of those steps at most, because a scan of large collections could take minutes.
+constexpr int kAwaitedSlicesMax = 8;
 // With so many keys, their mean size tells enough about those that have come since.
 constexpr uint64_t kKeysForMean = 10'000;
 // With room for more keys, each key of a write counts as a new one, which spares a read.
@@ -130,6 +132,21 @@ bool QuotaGuard::is_near_step() const {
     const Growth& growth = each.second;
     return growth.amount.bytes >= growth.step.bytes / 8 || growth.amount.keys >= growth.step.keys / 8;
   });
+}
+
+// Until its scan has ended, a keyspace with few keys seems to have room for a whole step once more.
+bool QuotaGuard::measure_growth() {
+  bool is_measured = true;
+  for (auto& [id, growth] : growths_) {
+    const auto account = accounts_.get().find(id);
+    const Meter& meter = meters_[id];
+    if (account == accounts_.get().end() || !is_scanned(*account->second) || meter.keys >= kKeysForMean) continue;
+    if (growth.amount.bytes < growth.step.bytes || growth.slices == kAwaitedSlicesMax) continue;
+    if (growth.slices++ == 0) growth.applied = replica_.state_machine().applied().index;
+    measure(*account->second, Urgency::kNow);
+    is_measured = is_measured && meter.left.empty() && meter.pass_began >= growth.applied;
+  }
+  return is_measured;
 }
 
 void QuotaGuard::forget_growth() {

@@ -33,7 +33,9 @@ class QuotaGuard {
   // Whether they may add a good part of it.
   bool is_near_step() const;
   bool has_growth() const { return !growths_.empty(); }
-  // Call it when those requests are applied.
+  // Call it when those requests are applied, once a turn. Returns false while a scan is still counting their bytes.
+  bool measure_growth();
+  // Call it after that.
   void forget_growth();
 
   // Returns the newest measure of what the group serves, and tells it to the account. Keys are exact. Bytes are
@@ -67,6 +69,8 @@ class QuotaGuard {
     SpaceUse step;  // of the account, before the first of them
     SpaceUse amount = {};
     absl::flat_hash_set<size_t> new_keys = {};  // their hashes; only while the step is small
+    int slices = 0;                             // of scans in measure_growth()
+    Index applied = {};                         // at the first of them
   };
   bool exists(api::KeyspaceRef keyspace, std::string_view key) const;
   Status note_growth(const QuotaAccount& account, const api::WriteRequest& request);

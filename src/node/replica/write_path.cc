@@ -352,6 +352,7 @@ void WritePath::keep_pending(WaitingWrite write) {
 
 void WritePath::end_wait_for_quotas() {
   if (has_writes_that_will_end() || !replica_.is_readable()) return;
+  if (!quotas_.measure_growth()) return replica_.wake();
   const bool has_held_back = quotas_.is_ahead_of_measure();
   quotas_.forget_growth();
   if (has_held_back) retry_pending();
