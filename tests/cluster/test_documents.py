@@ -170,6 +170,7 @@ def test_changes_of_a_large_document_share_the_work_of_its_index():
         whole = cost_of(1, "JSON.SET", "k", "$", text) + cost_of(1, "JSON.SET", "k", "$", text)
         assert cost_of(500, "JSON.NUMINCRBY", "k", "$.lines[15000].q", 1) < 10 * whole
         assert client.execute_command("FT.SEARCH", "i", "@q:[500 500]", "NOCONTENT") == [1, b"k"]
-        client.execute_command(*"FT.CREATE u ON JSON SCHEMA $.id AS id NUMERIC UNIQUE $.lines[*].q AS q NUMERIC".split())
+        Client(node.resp)("FT.CREATE u ON JSON SCHEMA $.id AS id NUMERIC UNIQUE $.lines[*].q AS q NUMERIC")
+        assert sorted(client.execute_command("FT._LIST")) == [b"i", b"u"]
         cost_of(1, "JSON.SET", "k", "$", text)
         assert sum(cost_of(1, "JSON.NUMINCRBY", "k", "$.n", 1) for _ in range(100)) < 10 * whole
