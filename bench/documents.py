@@ -23,6 +23,7 @@ CALLS = {
     "JSON.NUMINCRBY": ["json.numincrby", KEY, "$.members.m7", "1"],
     "JSON.ARRAPPEND": ["json.arrappend", KEY, "$.list", '{"kind":"k1"}'],
     "JSON.SET of a member": ["json.set", KEY, "$.members.m8", "\"__rand_int__\""],
+    "JSON.SET in an element": ["json.set", KEY, "$.list[3].kind", "\"__rand_int__\""],
 }
 INDEX = "FT.CREATE i ON JSON SCHEMA $.members.m7 AS n NUMERIC $.list[0].kind AS kind TAG"
 INDEX_OF_ALL = "FT.CREATE i ON JSON SCHEMA $.list[*].kind AS kind TAG"
