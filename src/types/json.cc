@@ -1,5 +1,6 @@
 #include "types/json.h"
 
+#include <absl/container/flat_hash_map.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -31,6 +32,15 @@ void select_member(std::string_view object, std::string_view wanted, std::vector
     if (is_plain ? name.substr(1, name.size() - 2) == wanted : text_of(name) == wanted) found = value;
   });
   if (!found.empty()) selected.push_back(found);
+}
+
+// A name that occurs twice has its first place.
+void select_each_name(std::string_view object, std::vector<std::string_view>& selected) {
+  absl::flat_hash_map<std::string, size_t> places;
+  Scanner{object}.take_children(0, [&](std::string_view name, std::string_view value) {
+    const auto [place, is_new] = places.try_emplace(text_of(name), selected.size());
+    (is_new ? selected.emplace_back() : selected[place->second]) = value;
+  });
 }
 
 // Takes what follows a '['.
@@ -102,8 +112,12 @@ std::vector<std::string_view> select(std::string_view value, const Path& path) {
         if (parent.front() == '{') select_member(parent, *name, selected);
         continue;
       }
-      const std::vector<std::string_view> children = children_of(parent);
       const auto* const place = std::get_if<int64_t>(&step);
+      if (place == nullptr && path.joins_namesakes && parent.front() == '{') {
+        select_each_name(parent, selected);
+        continue;
+      }
+      const std::vector<std::string_view> children = children_of(parent);
       if (place == nullptr) selected.insert(selected.end(), children.begin(), children.end());
       if (place == nullptr || parent.front() != '[') continue;
       const auto from_start = static_cast<size_t>(*place < 0 ? *place + std::ssize(children) : *place);

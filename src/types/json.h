@@ -25,6 +25,8 @@ struct Path {
   struct Any {};
   std::vector<std::variant<std::string, int64_t, Any>> steps;
   bool is_legacy = false;
+  // Whether Any gives only the last value of a name that occurs twice. The rows of indexes have all of them.
+  bool joins_namesakes = false;
 
   // kInvalidArgument, with a position.
   static Result<Path> parse(std::string_view text);

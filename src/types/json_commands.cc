@@ -64,7 +64,8 @@ struct JsonGet {
     return get;
   }
   void run(Keys& keys, Answer& answer) const {
-    const json::Path steps = keys.take(json::Path::parse(path));
+    json::Path steps = keys.take(json::Path::parse(path));
+    steps.joins_namesakes = keys.cluster_version() >= kVersion4;
     if (!has_document(keys)) return answer.null();
     std::string text = steps.is_legacy ? "" : "[";
     size_t count = 0;

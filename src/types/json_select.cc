@@ -61,7 +61,8 @@ class Selection {
     }
     const std::string text = parent.enclose(parts_.read_leaf(link));
     scanned_bytes_ += text.size();
-    Path rest{.steps = {path_.steps.begin() + static_cast<ptrdiff_t>(step), path_.steps.end()}};
+    Path rest{.steps = {path_.steps.begin() + static_cast<ptrdiff_t>(step), path_.steps.end()},
+              .joins_namesakes = path_.joins_namesakes};
     rest.steps.front() = choice;
     for (const std::string_view value : select(text, rest)) take_(value);
   }

@@ -134,6 +134,15 @@ def test_a_scan_for_documents_finds_the_keys_that_json_commands_have_written_las
         assert sorted(strings) == sorted([*documents, "plain", "counted", "set", "cut"])
 
 
+def test_a_wildcard_gives_the_last_value_of_a_name_that_occurs_twice():
+    with Cluster(1) as cluster:
+        client = Client(cluster.nodes[0].resp)
+        for padding in 1, 9_000:
+            text = '{"pad":%s,"o":{"a":1,"b":2,"\\u0061":3}}' % text_of(list(range(padding)))
+            client("JSON.SET", "k", "$", text)
+            assert json.loads(client("JSON.GET", "k", "$.o.*")) == list(json.loads(text)["o"].values())
+
+
 def test_a_dumped_document_is_restored_as_a_document_and_by_redis_as_a_string():
     texts = {"small": '{"a":1}', "number": "7", "large": text_of(list(range(9_000)))}
     script = "return redis.call('restore', KEYS[2], 0, redis.call('dump', KEYS[1]))"
