@@ -14,10 +14,14 @@ namespace {
 constexpr std::string_view kBusyKey = "BUSYKEY Target key name already exists.";
 
 // The errors of RESTORE that BUSYKEY comes before.
-enum RestoreError : int64_t { kTtlIsNoInteger, kTtlIsNegative, kBadChecksum, kBadBody, kLargeString };
-constexpr std::array<std::string_view, 5> kRestoreErrors = {
-    kNotInteger, "ERR Invalid TTL value, must be >= 0", "ERR DUMP payload version or checksum are wrong",
-    "ERR Bad data format", "ERR RESTORE takes a string of at most 128 MiB; copy it with GETRANGE and SETRANGE"};
+enum RestoreError : int64_t { kTtlIsNoInteger, kTtlIsNegative, kBadChecksum, kBadBody, kLargeString, kLargeDocument };
+constexpr std::array<std::string_view, 6> kRestoreErrors = {
+    kNotInteger,
+    "ERR Invalid TTL value, must be >= 0",
+    "ERR DUMP payload version or checksum are wrong",
+    "ERR Bad data format",
+    "ERR RESTORE takes a string of at most 128 MiB; copy it with GETRANGE and SETRANGE",
+    "ERR a JSON document may have 16 MiB and 128 levels"};
 
 void refuse_restore(Call& call, const api::Restore& restore, RestoreError error) {
   if (restore.replace) return call.reply_error(kRestoreErrors[static_cast<size_t>(error)]);
@@ -110,7 +114,7 @@ static void cmd_restore(Call& call, Arguments arguments) {
   if (!body) return refuse_restore(call, restore, kBadChecksum);
   if (rdb::is_large_string(*body)) return refuse_restore(call, restore, kLargeString);
   const std::optional<rdb::DumpedValue> value = rdb::read_dump_body(*body);
-  if (!value) return refuse_restore(call, restore, kBadBody);
+  if (!value) return refuse_restore(call, restore, rdb::is_excessive_document(*body) ? kLargeDocument : kBadBody);
   restore.type = value->type;
   restore.contents = value->contents;
   // A script runs its commands on a state, which knows the cluster's version itself.

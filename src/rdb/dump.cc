@@ -5,6 +5,7 @@
 #include "api/limits.h"
 #include "rdb/value_reader.h"
 #include "rdb/value_writer.h"
+#include "types/json.h"
 #include "types/stream_contents.h"
 
 namespace flux::rdb {
@@ -93,6 +94,14 @@ bool is_large_string(std::string_view body) {
   if (in.u8() != kString || in.u8() != kCompressedString) return false;
   const uint64_t compressed_size = in.length(), size = in.length();
   return compressed_size == in.remaining() && size > api::kWholeStringBytesMax && size <= api::kStringBytesMax;
+}
+
+bool is_excessive_document(std::string_view body) {
+  Input in(body, kDumpExpansionMax);
+  if (in.u8() != kModule || in.length() != kDocumentAsText || in.length() != kStringField) return false;
+  std::string buffer;
+  const std::string_view text = in.string(buffer);
+  return in.ok() && (text.size() > api::kValueBytesMax || types::json::is_too_deep(text));
 }
 
 bool has_document_mark(std::string_view body) {

@@ -39,6 +39,8 @@ std::optional<std::string_view> body_of_dump(std::string_view payload);
 Family family_of_body(std::string_view body);
 // Whether the body has a compressed string that is larger than a value may be.
 bool is_large_string(std::string_view body);
+// Whether the body has a value of the module for JSON that is larger or deeper than a document may be.
+bool is_excessive_document(std::string_view body);
 // Whether the body is a string with kDocumentMark behind it.
 bool has_document_mark(std::string_view body);
 // Whether a payload has a JSON document that only JSON.GET at its server can tell.

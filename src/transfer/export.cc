@@ -209,7 +209,11 @@ class Export {
   Status run(const std::string& dir, const std::string& partial) {
     const MonoTime began = connection_->now();
     FLUX_TRY(const DatabaseMap databases, DatabaseMap::parse(options_.databases));
-    FLUX_RETURN_IF_ERROR(check_keyspaces(backup::Target(*connection_), databases, common_.timeout()));
+    const Status checked = check_keyspaces(backup::Target(*connection_), databases, common_.timeout());
+    // The refusal names the right of a restore, whose route this is. The right of a backup opens it, too.
+    if (checked.code() == ErrorCode::kPermissionDenied)
+      return {checked.code(), "an export needs a user with the rules +flux.backup +info +function|list"};
+    FLUX_RETURN_IF_ERROR(checked);
     FLUX_TRY(const auto node, connect_to_node(common_));
     FLUX_TRY(const Libraries libraries, list_libraries(*node));
     std::ignore = fs_.remove(partial);
@@ -247,8 +251,8 @@ class Export {
     }
     if (all.refused_documents > 0) {
       text += fmt::format(
-          "\nThe file has {} as strings, such as {}: the module refuses half of a surrogate pair, and a number above "
-          "1e308.",
+          "\nThe file has {} as strings, such as {}: the module refuses half of a surrogate pair, and a number that no "
+          "double can hold.",
           tool::counted(all.refused_documents, "document"), api::key_text(all.first_refused));
     }
     const uint64_t without_idmp = options_.dialect == rdb::Dialect::kRedis86 ? 0 : all.with_producers;

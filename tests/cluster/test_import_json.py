@@ -88,6 +88,9 @@ def test_a_document_that_json_commands_would_refuse_comes_only_on_request_and_as
             if encoding == 3:
                 refusal = cluster.ctl("import", source.save(), ok=False)
                 assert all(why in refusal for _, why in beyond.values()), refusal
+                for key in beyond:
+                    restoring = raw_client(cluster.nodes[0].resp).pipeline().restore(key, 0, source.client.dump(key))
+                    assert "16 MiB and 128 levels" in str(restoring.execute(raise_on_error=False))
             with Follow(cluster, source.address, "--skip-unsupported") as follow:
                 follow.wait_caught_up()
                 assert "--skip-unsupported" in follow.cut_over()

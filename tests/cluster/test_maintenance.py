@@ -113,6 +113,8 @@ def test_users_get_the_least_rights():
 
         cluster.ctl("put", "city", "Oslo")
         flags = login(cluster, "exporter", "+flux.backup", "+info", "+function|list")
+        reader = login(cluster, "reader", "+@read")
+        assert "+flux.backup" in cluster.ctl(*reader, "export", str(cluster.dir / "all.rdb"), ok=False)
         cluster.ctl("user", "change", "default", "off")
         cluster.ctl(*flags, "export", str(cluster.dir / "all.rdb"))
         assert b"Oslo" in (cluster.dir / "all.rdb").read_bytes()
