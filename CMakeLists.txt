@@ -38,7 +38,7 @@ add_library(FluxKV::client ALIAS flux_client_blocking)
 
 if(FLUX_SERVER)
   add_subdirectory(proto)
-  foreach(folder admin raft lua history wal engine rpc observe index kv cdc discovery doctor console server upstream gateway node backup tool transfer main)
+  foreach(folder admin raft lua history wal engine rpc observe index search kv cdc discovery doctor console server upstream gateway node backup tool transfer main)
     add_subdirectory(src/${folder})
   endforeach()
   foreach(folder sim tests bench examples)

@@ -2,7 +2,7 @@
 
 # Where tests spend most of their time. With sanitizers only these libraries are optimized: for the others that
 # would take longer than the tests gain.
-set(FLUX_HOT api base engine env_testing kv net node node_replica node_storage raft rdb types wal)
+set(FLUX_HOT api base engine env_testing kv net node node_replica node_storage raft rdb search types wal)
 if(NOT FLUX_SANITIZE STREQUAL "thread")
   list(APPEND FLUX_HOT ctrl history node_control)
 endif()

@@ -75,7 +75,7 @@ def check_edges(libs):
 IMPURE = re.compile(
     r"std::(thread|mutex|atomic|condition_variable|random_device|mt19937|async|this_thread)\b|_clock::now|\brand\(\)|"
     r"\bgetenv\(|\bfopen\(|(?<!\w)::open\(|std::hash<|#include <(thread|mutex|atomic|random|condition_variable|future)>")
-PURE_FOLDERS = ("src/raft/", "src/kv/", "src/ctrl/", "src/types/", "src/index/")
+PURE_FOLDERS = ("src/raft/", "src/kv/", "src/ctrl/", "src/types/", "src/index/", "src/search/")
 
 
 def check_purity():

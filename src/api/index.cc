@@ -22,6 +22,49 @@ Status check_count(std::string_view what, size_t count, size_t most) {
           fmt::format("an index must have 1 to {} {}", most, what)};
 }
 
+// Snowball has a stemmer for each, except for the last one.
+constexpr std::string_view kLanguages[] = {"arabic",    "armenian",   "basque",   "catalan", "danish",     "dutch",
+                                           "english",   "finnish",    "french",   "german",  "greek",      "hindi",
+                                           "hungarian", "indonesian", "irish",    "italian", "lithuanian", "nepali",
+                                           "norwegian", "portuguese", "romanian", "russian", "serbian",    "spanish",
+                                           "swedish",   "tamil",      "turkish",  "yiddish", "chinese"};
+
+Status check_between(std::string_view what, double value, double least, double most) {
+  if (value >= least && value <= most) return {};
+  return invalid_argument(fmt::format("{} must be from {} to {}", what, least, most));
+}
+
+Status check_derived(const IndexField& field) {
+  constexpr double kWeightMax = 1'000'000;
+  if (field.is_unique) return invalid_argument("an index with a TEXT, VECTOR or GEO field can have no UNIQUE field");
+  FLUX_RETURN_IF_ERROR(check_between("WEIGHT", field.weight, 0, kWeightMax));
+  if (field.kind != FieldKind::kVector) return {};
+  FLUX_RETURN_IF_ERROR(check_between("DIM", field.vector.dimensions, 1, kDimensionsMax));
+  FLUX_RETURN_IF_ERROR(check_between("M", field.vector.links, 2, kGraphLinksMax));
+  FLUX_RETURN_IF_ERROR(check_between("EF_CONSTRUCTION", field.vector.ef_construction, 1, kGraphBreadthMax));
+  return check_between("EF_RUNTIME", field.vector.ef_runtime, 1, kGraphBreadthMax);
+}
+
+Status check_derived(const IndexDefinition& index) {
+  if (!std::ranges::contains(kLanguages, index.language)) {
+    return invalid_argument(
+        fmt::format("the language '{}' is not supported", key_text(index.language.substr(0, kIndexNameBytesMax))));
+  }
+  if (index.stop_words) {
+    if (index.stop_words->size() > kStopWordsMax)
+      return {ErrorCode::kTooLarge, fmt::format("an index may have {} stop words", kStopWordsMax)};
+    for (const std::string& word : *index.stop_words) FLUX_RETURN_IF_ERROR(check_name("a stop word", word));
+  }
+  for (const IndexField& field : index.schema) {
+    if (Status status = check_derived(field); !status.ok()) return std::move(status).with(field.name);
+  }
+  return {};
+}
+
+bool has_flag_of_derived(const IndexField& field) {
+  return field.has_no_stems || field.is_sortable || field.is_unnormalized || field.has_suffix_trie;
+}
+
 }  // namespace
 
 Result<size_t> IndexDefinition::place_of(std::string_view field) const {
@@ -46,13 +89,16 @@ Status IndexDefinition::check() const {
       return invalid_argument("a separator must be one ASCII character");
     if (field.kind != FieldKind::kTag && (!field.separator.empty() || field.is_case_sensitive))
       return invalid_argument(fmt::format("'{}' is no tag, so it has no separator and no case", field.name));
-    if (field.kind != FieldKind::kTag && field.indexes_empty)
-      return invalid_argument(fmt::format("'{}' is no tag, so it cannot be empty", field.name));
+    if (field.kind != FieldKind::kTag && field.kind != FieldKind::kText && field.indexes_empty)
+      return invalid_argument(fmt::format("'{}' is no tag and no text, so it cannot be empty", field.name));
   }
-  return {};
+  if (is_derived()) return check_derived(*this);
+  if (std::ranges::none_of(schema, has_flag_of_derived)) return {};
+  return invalid_argument("a field has an option that needs an index with a TEXT, VECTOR or GEO field");
 }
 
 ClusterVersion IndexDefinition::version_needed() const {
+  if (is_derived()) return version_of(Numbering::kIndexFieldKind, FieldKind::kText);
   if (takes_large_documents) return version_of(Numbering::kIndexFlag, 1);
   if (std::ranges::any_of(schema, &IndexField::indexes_empty)) return version_of(Numbering::kIndexFieldFlag, 3);
   if (std::ranges::any_of(schema, &IndexField::indexes_missing)) return version_of(Numbering::kIndexFieldFlag, 2);

@@ -29,6 +29,7 @@ enum class Numbering : uint8_t {
   kTxnEffect,
   kIndexFieldFlag,  // the place of a bit that came later than indexes; docs/formats/indexes.md
   kIndexFlag,       // likewise, of a whole index
+  kIndexFieldKind,  // that came later than indexes
 };
 
 struct FormatVersion {
@@ -109,6 +110,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kValueType, 7, 7, kVersion4},            // document, only in the flags of a record
     {Numbering::kOperation, 45, 46, kVersion4},          // restore and load a document
     {Numbering::kReadAspect, 25, 25, kVersion4},         // is a document
+    {Numbering::kIndexFieldKind, 3, 5, kVersion4},       // text, vector, place on the earth
 });
 
 // A number without a row has a version above all that this build knows, so no node writes or sends it.

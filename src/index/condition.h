@@ -1,4 +1,4 @@
-// A query as the groups get it: ranges of terms, joined by and, or and not.
+// A query as the groups get it: ranges of terms and other tests, joined by and, or and not.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -6,6 +6,7 @@
 #include <optional>
 #include <vector>
 
+#include "index/derived_tests.h"
 #include "index/ranges.h"
 #include "index/row.h"
 
@@ -17,13 +18,24 @@ struct Condition {
     kAnd = 2,    // without operands, it holds for all rows
     kOr = 3,     // without operands, it holds for none
     kNor = 4,
+    kDerived = 5,  // `test` decides
   };
-  friend constexpr Kind last_of(Kind) { return Kind::kNor; }
+  friend constexpr Kind last_of(Kind) { return Kind::kDerived; }
   struct Node {
     Kind kind = Kind::kTerms;
     uint32_t operands = 0;
     Ranges ranges = {};
-    static void fields(auto& self, auto& io) { io(self.kind, self.operands, self.ranges); }
+    DerivedTest test = {};
+
+    // Null unless the node is such a test.
+    template <typename Test>
+    auto* as(this auto& self) {
+      return self.kind == Kind::kDerived ? std::get_if<Test>(&self.test) : nullptr;
+    }
+    static void fields(auto& self, auto& io) {
+      io(self.kind, self.operands, self.ranges);
+      if (self.kind == Kind::kDerived) io(self.test);
+    }
   };
   std::vector<Node> nodes;  // each after its operands
 
@@ -31,7 +43,7 @@ struct Condition {
   static Condition none() { return {{{Kind::kOr}}}; }
   // The other functions require this.
   bool is_well_formed() const;
-  // Terms whose deadlines have passed do not count.
+  // Terms whose deadlines have passed do not count. REQUIRES: no node is kDerived.
   bool holds_for(const Row& row, WallMillis now) const;
 
   // Returns the number of entries in the ranges, or any number from `enough` on if they are so many.

@@ -1,16 +1,25 @@
-// Parses the part of RediSearch's query language that tags and numbers have.
+// Parses the query language of RediSearch.
 //
-//   query    all ('|' all)*
-//   all      one+
-//   one      '-' one | '(' query ')' | '*' | 'ismissing(@' field ')' | '@' field test
-//   test     ':{' tag ('|' tag)* '}' | ':[' bound bound? ']' | ('==' | '!=') (value | word) | ('<' | '>') '='? value
-//   tag      text '*'? | '"' text '"' | '$' parameter
-//   word     text | '"' text '"' | '$' parameter
-//   bound    '('? value
-//   value    number | '-'? '$' parameter
+//   query       any ('=>[KNN' count '@' field '$' parameter option* ']' attributes?)?
+//   any         all ('|' all)*
+//   all         (one attributes?)+
+//   one         ('-' | '~') one | '(' any ')' | '*' | 'ismissing(@' field ')' | '@' field test |
+//               '@' field ('|' field)* ':' one | words
+//   test        ':{' tag ('|' tag)* '}' | ':[' bound bound? ']' | ('==' | '!=') (value | word) | ('<' | '>') '='? value
+//   |
+//               ':[' value value value unit ']' | ':[VECTOR_RANGE' value '$' parameter ']'
+//   tag         '*'? word '*'?
+//   word        text | '"' text '"' | '$' parameter
+//   words       '*'? (text | '$' parameter) '*'? | '%'+ text '%'+ | '"' text '"' | "'" text "'"
+//   bound       '('? value
+//   value       number | '-'? '$' parameter
+//   attributes  '=>{' ('$' name ':' (text | '$' parameter) ';')* '}'
+//
+// An index with rows has only tags and numbers, and no tag that begins with '*'.
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -25,7 +34,16 @@ inline constexpr size_t kQueryPartsMax = 4'096;  // conditions and operators
 
 using Parameters = std::map<std::string, std::string, std::less<>>;
 
+// How the words of a query are read.
+struct WordOptions {
+  bool is_verbatim = false;  // a word does not stand for others with its stem
+  bool keeps_stop_words = false;
+  bool is_first_dialect = false;                              // `@f:a b` means `@f:(a b)`
+  Near near = {.slop = Near::kAnySlop, .is_ordered = false};  // holds wherever all of several operands must
+};
+
 // kInvalidArgument, with the offset of the error.
-Result<Condition> parse_query(const api::IndexDefinition& index, std::string_view query, const Parameters& parameters);
+Result<Condition> parse_query(const api::IndexDefinition& index, std::string_view query, const Parameters& parameters,
+                              const WordOptions& options = {});
 
 }  // namespace flux::index

@@ -18,8 +18,6 @@ bool is_unique(const api::IndexDefinition& index, const Row::Term& term) {
   return place < index.schema.size() && index.schema[place].is_unique;
 }
 
-bool begins_like_container(std::string_view text) { return trim(text).starts_with('{') || trim(text).starts_with('['); }
-
 class RowMaker {
  public:
   enum class Fields : uint8_t { kAll, kUnique };
@@ -144,11 +142,10 @@ class RowMaker {
       const std::optional<double> number = parse_number(text);
       return number ? add_term(number_term(place, *number), deadline) : spoil();
     }
-    for (size_t at = 0; at <= text.size() && (!row_.is_bad || field.is_unique);) {
-      const std::string_view piece = text.substr(at, text.find_first_of(field.separator, at) - at);
-      at += piece.size() + 1;
-      if (field.indexes_empty || !trim(piece).empty()) add_term(tag_term(index_, place, trim(piece)), deadline);
-    }
+    split_tags(field, text, [&](std::string_view tag) {
+      if (row_.is_bad && !field.is_unique) return false;
+      return add_term(tag_term(index_, place, tag), deadline), true;
+    });
   }
 
   void add_term(std::string term, WallMillis deadline, uint64_t count = 1) {
@@ -196,7 +193,7 @@ Result<std::optional<Row>> make_row(const api::IndexDefinition& index, types::St
     FLUX_RETURN_IF_ERROR(maker.add_hash(types::Hash(context, encoded_key, &record)));
   } else {
     types::String string(context, encoded_key, &record);
-    if (string.document_parts() == nullptr && !begins_like_container(string.read(0, 64)) && context.ok())
+    if (string.document_parts() == nullptr && !begins_like_document(string) && context.ok())
       return std::optional<Row>();
     string.size() > document_bytes_max(index) ? maker.leave_unread(index.has_unique_field()) : maker.add_json(string);
   }
@@ -213,6 +210,11 @@ bool names_place(const api::IndexField& field) {
 }
 
 }  // namespace
+
+bool begins_like_document(const types::String& string) {
+  const std::string start = string.read(0, 64);
+  return trim(start).starts_with('{') || trim(start).starts_with('[');
+}
 
 bool Row::has(std::string_view term) const {
   return std::ranges::binary_search(terms, term, {}, [](const Term& each) { return std::string_view(each.bytes); });

@@ -10,6 +10,10 @@
 #include "base/fields.h"
 #include "types/store.h"
 
+namespace flux::types {
+class String;
+}
+
 namespace flux::index {
 
 // A key beyond these limits counts as bad.
@@ -47,6 +51,8 @@ Result<Row> read_row(std::string_view bytes);
 inline bool has_type_of(const api::IndexDefinition& index, const types::Record& record) {
   return record.type == (index.source == api::IndexSource::kHash ? api::ValueType::kHash : api::ValueType::kString);
 }
+
+bool begins_like_document(const types::String& string);
 
 // Nothing if the key has another type, or is a string that does not begin like a JSON object or array. Reads only parts
 // from the store; errors are its own. REQUIRES: the index covers the key.

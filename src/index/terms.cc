@@ -92,21 +92,35 @@ std::string in_case_of(const api::IndexField& field, std::string_view tag) {
 
 std::string tag_term(const api::IndexDefinition& index, size_t place, std::string_view tag) {
   std::string bytes = in_case_of(index.schema[place], tag);
-  if (bytes.size() > kTagBytesMax)
+  if (bytes.size() > kTagBytesMax && !index.is_derived())
     bytes.replace(kTagPrefixBytesMax, std::string::npos, fmt::format("{:016x}", types::xxh3(bytes)));
-  return escaped_term(place, bytes).append("\0\1", 2);
+  return bytes_term(place, bytes);
 }
+
+std::string bytes_term(size_t place, std::string_view bytes) { return escaped_term(place, bytes).append("\0\1", 2); }
 
 std::string tag_prefix(const api::IndexDefinition& index, size_t place, std::string_view prefix) {
   return escaped_term(place, in_case_of(index.schema[place], prefix));
 }
 
-std::string number_term(size_t place, double number) {
+uint64_t ordered_bits(double number) {
   const auto bits = std::bit_cast<uint64_t>(number == 0 ? 0.0 : number);
-  const uint64_t ordered = bits >> 63 != 0 ? ~bits : bits | uint64_t{1} << 63;
+  return bits >> 63 != 0 ? ~bits : bits | uint64_t{1} << 63;
+}
+
+std::string number_term(size_t place, double number) {
+  const uint64_t ordered = ordered_bits(number);
   std::string term(1, static_cast<char>(place));
   for (int shift = 56; shift >= 0; shift -= 8) term += static_cast<char>(ordered >> shift);
   return term;
+}
+
+void split_tags(const api::IndexField& field, std::string_view text, absl::FunctionRef<bool(std::string_view)> take) {
+  for (size_t at = 0; at <= text.size();) {
+    const std::string_view piece = text.substr(at, text.find_first_of(field.separator, at) - at);
+    at += piece.size() + 1;
+    if ((field.indexes_empty || !trim(piece).empty()) && !take(trim(piece))) return;
+  }
 }
 
 std::optional<double> parse_number(std::string_view text) {

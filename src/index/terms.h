@@ -7,6 +7,8 @@
 //   mark    the place of the field + its Mark (1)
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <optional>
 #include <string>
 #include <string_view>
@@ -15,15 +17,22 @@
 
 namespace flux::index {
 
-// The term of a longer tag has only its beginning and a digest.
+// In a row, the term of a longer tag has only its beginning and a digest.
 inline constexpr size_t kTagBytesMax = 256;
 inline constexpr size_t kTagPrefixBytesMax = kTagBytesMax - 16;
 inline constexpr size_t kTermBytesMax = 1 + 2 * kTagBytesMax + 2;
 
 std::string tag_term(const api::IndexDefinition& index, size_t place, std::string_view tag);
-// Returns the beginning of the terms of all tags with this prefix. REQUIRES: it has at most kTagPrefixBytesMax.
+// Returns the beginning of the terms of all tags with this prefix. REQUIRES: it has at most kTagPrefixBytesMax,
+// or the index is derived.
 std::string tag_prefix(const api::IndexDefinition& index, size_t place, std::string_view prefix);
+// The term of exactly these bytes.
+std::string bytes_term(size_t place, std::string_view bytes);
 std::string number_term(size_t place, double number);
+// Bits that have the order of the numbers.
+uint64_t ordered_bits(double number);
+// Passes the trimmed tags of a text to `take`, until it returns false.
+void split_tags(const api::IndexField& field, std::string_view text, absl::FunctionRef<bool(std::string_view)> take);
 // Marks are the terms of a field with `indexes_missing`. The field is missing from a row that has the first mark, and
 // not the second one. So a field of a hash is missing as soon as its deadline has passed.
 enum class Mark : uint8_t {

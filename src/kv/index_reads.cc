@@ -368,7 +368,9 @@ std::unique_ptr<IndexRead> make_read(Arguments&&... arguments) {
 
 Result<std::unique_ptr<IndexRead>> IndexRead::begin(Setting setting, index::GroupQuestion question) {
   auto* const lookup = std::get_if<index::Lookup>(&question.what);
-  if (lookup != nullptr && (!lookup->condition.is_well_formed() || lookup->limit > index::kMatchesMax))
+  if (lookup != nullptr &&
+      (!lookup->condition.is_well_formed() || lookup->limit > index::kMatchesMax ||
+       std::ranges::contains(lookup->condition.nodes, index::Condition::Kind::kDerived, &index::Condition::Node::kind)))
     return invalid_argument("the search is malformed");
   if (setting.snapshot == nullptr || !(setting.answer.is_built || (lookup != nullptr && lookup->takes_unbuilt)))
     return make_read<NoRead>(std::move(setting));

@@ -23,7 +23,8 @@ FAST_ASAN = {"ASAN_OPTIONS": "malloc_context_size=2:allocator_release_to_os_inte
 THREADED = ("env_posix", "wal", "engine", "net")
 # The unit tests that need no door and no tool, which are half of a build.
 CORE = ("api", "base", "client", "client_blocking", "ctrl", "engine", "env_posix", "env_testing", "history", "index",
-        "kv", "net", "node", "node_control", "node_replica", "node_storage", "raft", "tls", "types", "wal")
+        "kv", "net", "node", "node_control", "node_replica", "node_storage", "raft", "search", "tls", "types",
+        "wal")
 
 
 def build(preset, *targets):
