@@ -153,6 +153,11 @@ class Embeddings : public ::testing::Test {
   }
   Vector draw() {
     Vector vector(kDimensions);
+    if (has_any_length) {
+      const double length = std::exp(rng.unit() + rng.unit() + rng.unit());
+      for (size_t i = 0; i < kDimensions; ++i) vector[i] = length * (rng.unit() - 0.5) / std::sqrt(1 + i);
+      return vector;
+    }
     for (size_t i = 0; i < kDimensions; ++i)
       vector[i] = offset + (i < 8 ? rng.unit() - 0.5 : vector[i - 8] * 0.9 - vector[i - 7] * 0.3 - offset * 0.6);
     return vector;
@@ -194,6 +199,7 @@ class Embeddings : public ::testing::Test {
 
   Rng rng{1};
   double offset = 0;
+  bool has_any_length = false;
 };
 
 TEST_F(Embeddings, a_graph_finds_nearly_all_with_any_metric_and_filter) {
@@ -207,6 +213,14 @@ TEST_F(Embeddings, a_graph_finds_nearly_all_with_any_metric_and_filter) {
     expect_good_walks(groups);
     for (const double share : {0.01, 0.3, 0.7}) EXPECT_GE(measure(groups, share).recall, 0.95) << share;
   }
+}
+
+TEST_F(Embeddings, a_graph_of_products_finds_the_long_vectors) {
+  has_any_length = true;
+  Groups groups(graph_of(DistanceMetric::kInnerProduct, 16), 1);
+  fill(groups);
+  groups.tidy();
+  expect_good_walks(groups);
 }
 
 TEST_F(Embeddings, a_graph_stays_good_and_small_after_any_changes) {
