@@ -306,9 +306,10 @@ class Matcher {
     for (const size_t operand : operands_[at]) {
       std::optional<std::vector<Stretch>> found = stretches_of(operand, doc);
       if (node.kind == Kind::kOr ? !found : found && found->empty()) return found;
+      if (!found) continue;
+      if (!meter_.count(found->size() * operands_[at].size() / 16)) return std::nullopt;
       const index::Word* const word = nodes_[operand].as<index::Word>();
-      if (found) operands.push_back({*std::move(found), word != nullptr && word->follows_separator});
-      if (found && !meter_.count(operands.back().all.size() * operands_[at].size() / 16)) return std::nullopt;
+      operands.push_back({*std::move(found), word != nullptr && word->follows_separator});
     }
     if (operands.empty()) return std::nullopt;
     if (node.kind != Kind::kOr)
@@ -385,7 +386,7 @@ void Statistics::add(const Statistics& other) {
 }
 
 Status check_condition(const api::IndexDefinition& index, const index::Condition& condition) {
-  const Status malformed = invalid_argument("the search is malformed");
+  Status malformed = invalid_argument("the search is malformed");
   if (!condition.is_well_formed()) return malformed;
   std::vector<size_t> depths;
   for (const Node& node : condition.nodes) {

@@ -24,7 +24,6 @@ class Groups final : public Source {
     for (size_t i = 0; i < count; ++i) indexes.emplace_back(definition);
     share(0);
   }
-  virtual ~Groups() = default;
 
   // The group `first` gets the first share.
   void share(size_t first) {
