@@ -212,7 +212,7 @@ class Export {
     const Status checked = check_keyspaces(backup::Target(*connection_), databases, common_.timeout());
     // The refusal names the right of a restore, whose route this is. The right of a backup opens it, too.
     if (checked.code() == ErrorCode::kPermissionDenied)
-      return {checked.code(), "an export needs a user with the rules +flux.backup +info +function|list"};
+      return {checked.code(), "the user has no permission to export; it needs +flux.backup +info +function|list"};
     FLUX_RETURN_IF_ERROR(checked);
     FLUX_TRY(const auto node, connect_to_node(common_));
     FLUX_TRY(const Libraries libraries, list_libraries(*node));
