@@ -250,6 +250,20 @@ TEST(LongLinks, a_move_takes_few_round_trips) {
   EXPECT_EQ(nodes.get(0, fmt::format("{{{}}}127", tag)).value, value);
 }
 
+// Such links ask for chunks of megabytes.
+TEST(LongLinks, no_chunk_of_a_move_is_larger_than_the_log_takes) {
+  Nodes nodes(1, 3, [](size_t i, node::NodeOptions& options) {
+    in_regions(2)(i, options);
+    options.wal_segment_bytes = 512_KiB;
+  });
+  balance(nodes, "off");
+  const std::string tag = key_of(nodes, kOne), value(32_KiB, 'v');
+  for (int i = 0; i < 32; ++i) ASSERT_EQ(put_at(nodes, 0, fmt::format("{{{}}}{}", tag, i), value).group, kOne);
+  move_apart(nodes);
+  nodes.wait_plan_done(0, begin_move(nodes, shards_of(nodes, 0, kOne).front(), kTwo));
+  EXPECT_EQ(nodes.get(0, fmt::format("{{{}}}31", tag)).value, value);
+}
+
 TEST(LongLinks, a_standby_resumes_from_the_log_after_a_break) {
   Sites sites(1, {.round_trip = kFar,
                   .adjust = [](size_t, node::NodeOptions& options) { options.snapshot_log_bytes = 4_KiB; }});

@@ -302,7 +302,9 @@ void ShardMover::pull(const kv::ShardInfo& shard, ConfigNum num) {
   const uint64_t call = begin_call(*job, shard.peer);
   job->travel = travel_time(shard.peer);
   const uint64_t for_links = std::min(static_cast<uint64_t>(job->travel.count()) * kChunkBytesPerMicro, kChunkBytesMax);
-  const uint64_t wanted = job->chased ? portion(kChasingChunkBytes) : for_links;
+  // A chunk becomes one entry, and the source may exceed what is asked for.
+  const uint64_t wanted =
+      std::min(job->chased ? portion(kChasingChunkBytes) : for_links, replica_.log().entry_bytes_max() / 3);
   const kv::ExportRequest request{.shard = shard.shard,
                                   .num = num,
                                   .plan = shard.plan,
