@@ -47,6 +47,8 @@ def stopped_node(engine="memory", flags=(), values=100, size=10):
         data = redis.Redis(port=node.resp)
         for i in range(values):
             data.set(f"k{i}", f"{i}." + "v" * size)
+        if "--snapshot-log-bytes" in flags:
+            wait_for("a snapshot", lambda: any((node.data / "snapshots/group-1").glob("*.snap")))
         node.kill()
         yield cluster, node
         node.start()
