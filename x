@@ -28,7 +28,7 @@ Usage: ./x COMMAND [ARGUMENTS]
   bench [NAME]                measure against redis-server and etcd; NAME: a load, bars, curves, failover, million, moves,
                               scaling, scan, groups, tls, doors, feeds, sinks, gateway, programs, transactions, backup,
                               indexes, replicas, console, peers, shapes, types, eviction, quotas, import, steady, nodes,
-                              etcd, headlines, cloud, container, large, compact, documents
+                              etcd, headlines, cloud, container, large, compact, documents, search
   compare [--minutes N]       draw commands and background work, and print those that cost most beside Valkey; compare --help
   fuzz [TARGET] [SECONDS] [SEED]  run one libFuzzer target, resp_differential (compares answers with redis-server), or
                               "all" (default), 30 seconds each; with new inputs every time, or with those of SEED
@@ -152,6 +152,7 @@ case "$command" in
       nodes) shift; exec /usr/bin/python3 bench/many_nodes.py "$@" ;;
       etcd) shift; exec /usr/bin/python3 bench/etcd_door.py "$@" ;;
       import) shift; exec /usr/bin/python3 bench/imports.py "$@" ;;
+      search) shift; scripts/install-packages python3-numpy redis-redisearch; exec /usr/bin/python3 bench/search.py "$@" ;;
       headlines|container|bars|curves|failover|million|moves|scaling|scan|groups|tls|doors|feeds|sinks|gateway|transactions|indexes|documents|backup|replicas|console|peers|eviction|quotas|steady) script=$1; shift; exec /usr/bin/python3 "bench/$script.py" "$@" ;;
       *) exec /usr/bin/python3 bench/bench.py "$@" ;;
     esac ;;

@@ -9,6 +9,8 @@ import redis
 
 # The commands that Redis 7.0 does not have: name, categories, what they do with keys.
 OWN = [
+    *[(f"bf.{name}", ["write", "fast", "bloom"], 3) for name in ("add", "insert", "loadchunk", "madd", "reserve")],
+    *[(f"bf.{name}", ["read", "fast", "bloom"], 1) for name in ("card", "exists", "info", "mexists", "scandump")],
     *[(f"client|{name}", ["slow", "connection"], 0) for name in ("capa", "no-touch", "scope", "setinfo")],
     ("commandlog", ["slow"], 0),
     ("commandlog|help", ["slow"], 0),
@@ -25,7 +27,8 @@ OWN = [
     ("flux.scan", ["keyspace", "read", "slow"], 1),
     ("flux.watch", ["keyspace", "read", "slow"], 1),
     *[(name, ["write", "slow", "search"], 3) for name in ("ft.create", "ft.drop", "ft.dropindex")],
-    *[(name, ["read", "slow", "search"], 1) for name in ("ft._list", "ft.aggregate", "ft.info", "ft.search")],
+    *[(name, ["read", "slow", "search"], 1)
+      for name in ("ft._list", "ft.aggregate", "ft.cursor", "ft.info", "ft.search")],
     *[(name, ["write", "hash", "fast"], 2)
       for name in ("hexpire", "hexpireat", "hpersist", "hpexpire", "hpexpireat", "hsetex")],
     *[(name, ["read", "hash", "fast"], 1) for name in ("hexpiretime", "hpexpiretime", "hpttl", "httl")],
@@ -77,7 +80,7 @@ def rows(command: list) -> list:
 def main() -> None:
     server = redis.Redis(port=int(sys.argv[1]))
     server.response_callbacks.clear()
-    names = [name.decode() for name in server.execute_command("ACL", "CAT")] + ["json", "search"]
+    names = [name.decode() for name in server.execute_command("ACL", "CAT")] + ["json", "search", "bloom"]
     table = [(name, categories, (keys, 0), (keys, 0), False) for name, categories, keys in OWN]
     for command in server.execute_command("COMMAND"):
         table += rows(command)

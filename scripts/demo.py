@@ -128,6 +128,20 @@ def show_reads(nodes):
     print(f"   {len(found)} keys, like {', '.join(k.decode() for k in sorted(found)[:4])}")
 
 
+def show_search(nodes, records):
+    print('Indexing their descriptions, and searching: FT.SEARCH packages "distributed key value store"')
+    client = Resp(nodes[2].resp)
+    client.call(b"FT.CREATE packages PREFIX 1 about: SCHEMA summary TEXT".split())
+    summaries = [(name, record.partition(b"\nDescription: ")[2].split(b"\n")[0]) for name, record in records]
+    for at in range(0, len(summaries), BATCH):
+        client.call(*[[b"HSET", b"about:" + name, b"summary", summary] for name, summary in summaries[at:at + BATCH]])
+    (reply,) = client.call([b"FT.SEARCH", b"packages", b"distributed key value store", b"LIMIT", b"0", b"3"])
+    if isinstance(reply, Exception):
+        raise SystemExit(f"   the search failed: {reply}")
+    for key, (_, summary) in zip(reply[1::2], reply[2::2]):
+        print(f"   {key.decode()}: {summary.decode(errors='replace')[:90]}")
+
+
 def kill_the_leader(nodes):
     leader = next(n for n in nodes if n.leads())
     other = next(n for n in nodes if n is not leader)
@@ -265,6 +279,7 @@ def demonstrate(nodes, archives):
         return
     load(nodes, records)
     show_reads(nodes)
+    show_search(nodes, records)
     (counter,) = Resp(nodes[0].resp).call([b"GET", b"demo:counter"])
     BEFORE = int(counter or 0)
     killed = kill_the_leader(nodes)

@@ -17,6 +17,7 @@ add_library(flux_trial STATIC
   actors/archive.cc actors/backup_agent.cc actors/cache_client.cc actors/cast.cc actors/command_client.cc
   actors/command_source.cc actors/deadline_client.cc actors/examiner.cc actors/gateway.cc actors/hoarder.cc
   actors/document_client.cc actors/etcd_clients.cc actors/etcd_connection.cc actors/etcd_record.cc actors/index_clients.cc
+  actors/search_client.cc
   actors/lodger.cc actors/model.cc actors/pipeliner.cc actors/publishers.cc actors/queue_clients.cc
   actors/receipt_client.cc actors/resp_connection.cc actors/restorer.cc actors/restricted_client.cc actors/roller.cc
   actors/scrubber.cc actors/site_keepers.cc actors/slow_readers.cc actors/stopper.cc actors/swapper.cc actors/tenant.cc

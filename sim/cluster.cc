@@ -6,6 +6,7 @@
 
 #include "layered_store.h"
 #include "node/node_impl.h"
+#include "search/kernels.h"
 #include "server/resp/scripts/script_engine.h"
 
 namespace flux::sim {
@@ -99,6 +100,7 @@ env::Address Cluster::draw_door(size_t i) {
 
 Cluster::Cluster(World& world, Knobs knobs, Invariants& invariants)
     : world_(world), knobs_(std::move(knobs)), invariants_(invariants) {
+  search::use_baseline_kernels();
   for (size_t i = 0; i < knobs_.size; ++i) add_host();
   for (size_t i = 0; i < knobs_.size; ++i) start(i);
 }

@@ -33,6 +33,7 @@ Actors make_actors(Stage& stage, Rng rng) {
   if (stage.features.has(kQuotas)) add_hoarder_of_memory_or_quota(stage, rng.fork(), actors);
   if (stage.features.has(kIndexes)) add_document_client(stage, rng.fork(), actors);
   if (stage.features.has(kUsers)) add_lodger(stage, rng.fork(), actors);
+  if (stage.features.has(kIndexes)) add_search_client(stage, rng.fork(), actors);
   return actors;
 }
 

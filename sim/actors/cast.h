@@ -17,6 +17,7 @@ void add_deadline_client(Stage& stage, Rng rng, Actors& actors);
 void add_queue_clients(Stage& stage, Rng rng, Actors& actors);
 void add_index_clients(Stage& stage, Rng rng, Actors& actors);
 void add_document_client(Stage& stage, Rng rng, Actors& actors);
+void add_search_client(Stage& stage, Rng rng, Actors& actors);
 void add_cache_client(Stage& stage, Rng rng, Actors& actors);
 void add_restricted_client(Stage& stage, Rng rng, Actors& actors);
 void add_lodger(Stage& stage, Rng rng, Actors& actors);

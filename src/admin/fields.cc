@@ -87,6 +87,14 @@ void Fields::convert(json::value& place, bool& member, const Rule&) {
   member = place.get_bool();
 }
 
+void Fields::convert(json::value& place, double& member, const Rule&) {
+  if (mode_ == Mode::kSchema) place = {{"type", "number"}};
+  if (mode_ == Mode::kWrite) place = member;
+  if (!is_reading()) return;
+  if (!place.is_number()) return complain(" must be a number");
+  member = place.to_number<double>();
+}
+
 void Fields::convert_number(json::value& place, uint64_t& member, uint64_t low, uint64_t high) {
   if (mode_ == Mode::kSchema) place = {{"type", "integer"}, {"minimum", low}};
   if (mode_ == Mode::kSchema && high != UINT64_MAX) place.get_object()["maximum"] = high;

@@ -6,8 +6,8 @@
 //       io.optional("pin", move.pin, "Rebalancing leaves the shard there");
 //     }
 //
-// A member is a bool, a string, an unsigned integer, a strong id, an enum that counts from 1, a described type, or an
-// optional or a vector of these.
+// A member is a bool, a string, a double, an unsigned integer, a strong id, an enum that counts from 1, a described
+// type, or an optional or a vector of these.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -121,6 +121,7 @@ class Fields {
 
   // Each of these writes `member` or its schema to `place`, or reads `member` from there.
   void convert(json::value& place, bool& member, const Rule& rule);
+  void convert(json::value& place, double& member, const Rule& rule);
   void convert(json::value& place, std::string& member, const Rule& rule);
   void convert_number(json::value& place, uint64_t& member, uint64_t low, uint64_t high);
   // `index` is into `words`.

@@ -17,11 +17,12 @@ enum class ValueType : uint8_t {
   kSortedSet = 4,
   kStream = 5,
   kEtcd = 6,  // only in a reserved keyspace (api/system_keys.h)
+  kBloom = 7,
 };
-constexpr ValueType last_of(ValueType) { return ValueType::kEtcd; }
+constexpr ValueType last_of(ValueType) { return ValueType::kBloom; }
 // The name that TYPE returns.
 constexpr std::string_view name_of(ValueType type) {
-  constexpr std::string_view kNames[] = {"string", "hash", "list", "set", "zset", "stream", "etcd"};
+  constexpr std::string_view kNames[] = {"string", "hash", "list", "set", "zset", "stream", "etcd", "MBbloom--"};
   return kNames[static_cast<size_t>(type)];
 }
 

@@ -67,6 +67,8 @@ Status too_many_bytes(size_t most) {
 // The version of the numbers inside a command.
 ClusterVersion inner_version_of(const Command& command) {
   if (const auto* look = std::get_if<Look>(&command)) return kAspectVersions[static_cast<uint8_t>(look->query.aspect)];
+  if (const auto* load = std::get_if<Load>(&command); load != nullptr && load->type == ValueType::kBloom)
+    return version_of(Numbering::kValueType, load->type);
   const auto* restore = std::get_if<Restore>(&command);
   return restore != nullptr ? version_of(Numbering::kValueType, restore->type) : kVersion0;
 }

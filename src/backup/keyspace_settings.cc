@@ -10,7 +10,9 @@ Result<bool> has_index(const ctrl::State& cluster, const ctrl::State& source, co
   const ctrl::Keyspace* const keyspace = cluster.config().keyspace(source.config().keyspace(index.keyspace.id)->name);
   for (const auto& [id, other] : cluster.indexes) {
     if (keyspace == nullptr || other.keyspace != keyspace->ref() || other.name != index.name) continue;
-    if (other.source == index.source && other.prefixes == index.prefixes && other.schema == index.schema) return true;
+    if (other.source == index.source && other.prefixes == index.prefixes && other.schema == index.schema &&
+        other.language == index.language && other.stop_words == index.stop_words)
+      return true;
     return Status(ErrorCode::kPrecondition,
                   fmt::format("the cluster has another index {} in keyspace {} than the backup; drop it first",
                               index.name, keyspace->name));

@@ -107,7 +107,7 @@ inline constexpr auto kFormatVersions = std::to_array<FormatVersion>({
     {Numbering::kTxnEffect, 8, 10, kVersion4},           // patches
     {Numbering::kControllerCommand, 56, 59, kVersion4},  // start, promote and remove a member, choose a leader
     {Numbering::kIndexFlag, 1, 1, kVersion4},            // takes large documents
-    {Numbering::kValueType, 7, 7, kVersion4},            // document, only in the flags of a record
+    {Numbering::kValueType, 7, 7, kVersion4},            // Bloom filter; in the flags of a record: document
     {Numbering::kOperation, 45, 46, kVersion4},          // restore and load a document
     {Numbering::kReadAspect, 25, 25, kVersion4},         // is a document
     {Numbering::kIndexFieldKind, 3, 5, kVersion4},       // text, vector, place on the earth

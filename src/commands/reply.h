@@ -20,6 +20,7 @@ class Reply {
   virtual void error(std::string_view text) = 0;
   virtual void error(const Status& status) = 0;
   virtual void integer(int64_t value) = 0;
+  virtual void boolean(bool value) { integer(value ? 1 : 0); }
   virtual void bulk(std::string_view bytes) = 0;
   virtual void real(std::string_view decimal) = 0;
   virtual void null() = 0;

@@ -4,6 +4,7 @@
 #include "base/thread_rng.h"
 #include "commands/formatters.h"
 #include "commands/table.h"
+#include "types/bloom.h"
 #include "types/call.h"
 #include "types/json_answers.h"
 #include "types/table.h"
@@ -13,7 +14,7 @@ namespace {
 
 using types::AnswerKind;
 
-void write_next(Reply& reply, Decoder& answer, int depth) {
+void write_next(Reply& reply, Decoder& answer, int depth, bool has_booleans = false) {
   const types::AnswerToken token = types::read_token(answer);
   const auto count = static_cast<size_t>(token.number);
   const bool is_resp3 = reply.protocol() >= 3;
@@ -26,7 +27,7 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
     case AnswerKind::kNullArray:
       return reply.null_array();
     case AnswerKind::kInteger:
-      return reply.integer(token.number);
+      return has_booleans ? reply.boolean(token.number != 0) : reply.integer(token.number);
     case AnswerKind::kString:
       return reply.bulk(token.text);
     case AnswerKind::kStatus:
@@ -56,13 +57,25 @@ void write_next(Reply& reply, Decoder& answer, int depth) {
   for (size_t i = 0; i < count; ++i) {
     if (!answer.ok() && reply.give_up()) return;
     if (nests) reply.array(2);
-    write_next(reply, answer, depth + 1);
+    write_next(reply, answer, depth + 1, has_booleans);
     if (token.kind >= AnswerKind::kMap) write_next(reply, answer, depth + 1);
   }
 }
 
+// Returns false if the answer is written as it is stored.
+bool write_bloom_answer(Reply& reply, types::BloomAnswer kind, std::string_view bytes) {
+  Decoder answer(bytes);
+  if (kind == types::BloomAnswer::kBooleans) return write_next(reply, answer, 0, true), true;
+  if (kind != types::BloomAnswer::kFacts || reply.protocol() >= 3 || types::read_token(answer).number != 1)
+    return false;
+  types::read_token(answer);
+  reply.array(1);
+  return write_next(reply, answer, 0), true;
+}
+
 // `number` is that of the row.
 void write_answer_of(Reply& reply, int64_t number, std::string_view answer) {
+  if (write_bloom_answer(reply, types::bloom_answer_of(static_cast<uint16_t>(number)), answer)) return;
   if (reply.protocol() < 3) return write_answer(reply, answer);
   const std::optional<std::string> reshaped = types::answer_for_resp3(static_cast<uint16_t>(number), answer);
   write_answer(reply, reshaped ? std::string_view(*reshaped) : answer);

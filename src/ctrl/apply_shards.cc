@@ -254,7 +254,6 @@ Status on(Transition& transition, const CreateIndex& command) {
   api::IndexDefinition index = command.index;
   index.keyspace = keyspace->ref();
   FLUX_RETURN_IF_ERROR(index.check());
-  if (index.is_derived()) return refuse(ErrorCode::kUnsupported, "no replica keeps TEXT, VECTOR or GEO fields");
   api::IndexDefinitions& indexes = transition.state().indexes;
   for (const auto& [id, other] : indexes) {
     if (other == index) return {};

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <span>
 
+#include "index/terms.h"
+
 namespace flux::index {
 namespace {
 
@@ -35,7 +37,27 @@ Cover union_of(std::span<Cover> covers) {
   return unite(std::move(all));
 }
 
+bool is_tag_for(const TagPart& part, const Row::Term& term) {
+  return term.bytes.size() >= 3 && term.bytes.front() == part.prefix.front();
+}
+
 }  // namespace
+
+bool Condition::suits_rows() const {
+  return std::ranges::all_of(nodes, [](const Node& node) {
+    const TagPart* const part = node.as<TagPart>();
+    return node.kind != Kind::kDerived || (part != nullptr && !part->prefix.empty() && node.operands == 0);
+  });
+}
+
+bool Condition::can_test(const Row& row) const {
+  return std::ranges::none_of(nodes, [&](const Node& node) {
+    const TagPart* const part = node.as<TagPart>();
+    return part != nullptr && std::ranges::any_of(row.terms, [&](const Row::Term& term) {
+             return is_tag_for(*part, term) && may_be_cut(term.bytes);
+           });
+  });
+}
 
 bool Condition::is_well_formed() const {
   size_t depth = 0;
@@ -54,11 +76,13 @@ bool Condition::holds_for(const Row& row, WallMillis now) const {
     const auto held = static_cast<size_t>(std::count(operands, stack.end(), true));
     stack.erase(operands, stack.end());
     const auto is_wanted = [&](const Row::Term& term) {
-      return term.deadline > now && contains(node.ranges, term.bytes);
+      const TagPart* const part = node.as<TagPart>();
+      return term.deadline > now && (part == nullptr ? contains(node.ranges, term.bytes)
+                                                     : is_tag_for(*part, term) && part->holds_for(term.bytes));
     };
-    stack.push_back(node.kind == Kind::kTerms ? std::ranges::any_of(row.terms, is_wanted)
-                    : node.kind == Kind::kAnd ? held == node.operands
-                                              : (held > 0) == (node.kind == Kind::kOr));
+    stack.push_back(node.kind == Kind::kTerms || node.kind == Kind::kDerived ? std::ranges::any_of(row.terms, is_wanted)
+                    : node.kind == Kind::kAnd                                ? held == node.operands
+                                                                             : (held > 0) == (node.kind == Kind::kOr));
   }
   return stack.back();
 }

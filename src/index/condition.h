@@ -43,7 +43,20 @@ struct Condition {
   static Condition none() { return {{{Kind::kOr}}}; }
   // The other functions require this.
   bool is_well_formed() const;
-  // Terms whose deadlines have passed do not count. REQUIRES: no node is kDerived.
+  const Nearest* nearest() const { return nodes.back().as<Nearest>(); }
+  std::optional<uint64_t> nearest_count() const {
+    return nearest() != nullptr ? std::optional<uint64_t>(nearest()->count) : std::nullopt;
+  }
+  // Adds a filter. With a Nearest, it narrows the keys among which that one chooses. REQUIRES: `more` has none.
+  void narrow(const Condition& more) {
+    const auto after = nodes.insert_range(nodes.end() - (nearest() != nullptr ? 1 : 0), more.nodes);
+    nodes.insert(after + std::ssize(more.nodes), {Kind::kAnd, 2});
+  }
+  // Whether an index with rows can test it. The next two functions require this.
+  bool suits_rows() const;
+  // False if it asks for a part of a tag, and the row may have only the beginning of that.
+  bool can_test(const Row& row) const;
+  // Terms whose deadlines have passed do not count.
   bool holds_for(const Row& row, WallMillis now) const;
 
   // Returns the number of entries in the ranges, or any number from `enough` on if they are so many.

@@ -1,4 +1,4 @@
-// The parts of a condition that only a derived index can test. Value types.
+// The parts of a condition that only a derived index can test, except for a TagPart. Value types.
 #pragma once
 
 #include <cstdint>
@@ -45,6 +45,12 @@ struct Optional {
 struct TagPart {
   std::string prefix;  // tag_prefix() of the bytes
   bool is_suffix = false;
+
+  // REQUIRES: the term is that of a whole tag of the field.
+  bool holds_for(std::string_view term) const {
+    const std::string_view tag = term.substr(1, term.size() - 3), wanted = std::string_view(prefix).substr(1);
+    return is_suffix ? tag.ends_with(wanted) : tag.contains(wanted);
+  }
   static void fields(auto& self, auto& io) { io(self.prefix, self.is_suffix); }
 };
 

@@ -15,7 +15,7 @@
 //   value       number | '-'? '$' parameter
 //   attributes  '=>{' ('$' name ':' (text | '$' parameter) ';')* '}'
 //
-// An index with rows has only tags and numbers, and no tag that begins with '*'.
+// An index with rows has only tags and numbers.
 #pragma once
 
 #include <map>
@@ -34,11 +34,12 @@ inline constexpr size_t kQueryPartsMax = 4'096;  // conditions and operators
 
 using Parameters = std::map<std::string, std::string, std::less<>>;
 
-// How the words of a query are read.
+// How the words and vectors of a query are read.
 struct WordOptions {
   bool is_verbatim = false;  // a word does not stand for others with its stem
   bool keeps_stop_words = false;
   bool is_first_dialect = false;                              // `@f:a b` means `@f:(a b)`
+  bool has_json_vectors = false;                              // a vector is an array of numbers, and not their bytes
   Near near = {.slop = Near::kAnySlop, .is_ordered = false};  // holds wherever all of several operands must
 };
 

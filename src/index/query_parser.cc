@@ -222,14 +222,14 @@ Status QueryParser::take_tags(size_t place) {
   std::vector<api::KeyRange> ranges;
   uint32_t parts = 0;
   do {
-    const bool has_open_start = index_.is_derived() && take('*');
+    const bool has_open_start = take('*');
     FLUX_TRY(const std::string text, take_tag_text(place, "|}*", kEndsOfParameter));
     const bool has_open_end = take('*');
+    if ((has_open_start || has_open_end) && text.size() > kTagPrefixBytesMax && !index_.is_derived())
+      return error(fmt::format("a prefix may have {} bytes", kTagPrefixBytesMax));
     if (has_open_start) {
       FLUX_RETURN_IF_ERROR(add(TagPart{tag_prefix(index_, place, has_open_end ? text : trim(text)), !has_open_end}));
       ++parts;
-    } else if (has_open_end && text.size() > kTagPrefixBytesMax && !index_.is_derived()) {
-      return error(fmt::format("a prefix may have {} bytes", kTagPrefixBytesMax));
     } else {
       ranges.push_back(only(has_open_end ? tag_prefix(index_, place, text) : tag_term(index_, place, trim(text))));
     }

@@ -75,7 +75,7 @@ TEST(Query, an_error_has_its_offset) {
   EXPECT_THAT(error_of(std::string(100'000, '(')), HasSubstr("offset 129: a query may be nested"));
   EXPECT_THAT(error_of(std::string(100'000, '*')), HasSubstr("conditions and operators"));
   for (const char* query :
-       {"", "(*", "*)", "* |", "@city:{}", "@city:{a", "@city:{*a}", "@age:[nan 1]", "@age:[1 2 3]", "@city:{$x}"})
+       {"", "(*", "*)", "* |", "@city:{}", "@city:{a", "@city:{a*b}", "@age:[nan 1]", "@age:[1 2 3]", "@city:{$x}"})
     EXPECT_THAT(error_of(query), HasSubstr("Syntax error at offset")) << query;
 }
 

@@ -10,6 +10,7 @@
 #include "index/query_parser.h"
 #include "index/terms.h"
 #include "index/vectors.h"
+#include "types/json.h"
 
 namespace flux::index {
 namespace {
@@ -62,6 +63,13 @@ Result<Origin> QueryParser::take_origin(size_t place) {
   const api::VectorOptions& options = index_.schema[place].vector;
   if (!take('$')) return error("expected a vector, as a parameter");
   FLUX_TRY(std::string bytes, take_parameter(kEndsOfValue));
+  if (options_.has_json_vectors) {
+    const Result<std::string_view> text = types::json::check(bytes);
+    const std::optional<Vector> vector = text.ok() ? vector_of_json(options, *text) : std::nullopt;
+    if (!vector)
+      return error(fmt::format("the vector must be an array of {} numbers of the field's type", options.dimensions));
+    bytes = bytes_of(options, *vector);
+  }
   if (bytes.size() != vector_bytes(options))
     return error(fmt::format("the vector has {} bytes, and the field needs {}", bytes.size(), vector_bytes(options)));
   if (!vector_of_bytes(options, bytes)) return error("an element of the vector is NaN or infinite");

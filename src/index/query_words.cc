@@ -75,8 +75,10 @@ std::string_view QueryParser::take_escaped_words() {
 // `end`: the place of the second quote.
 Result<bool> QueryParser::take_phrase(size_t end, const Scope& scope) {
   const std::string_view text = query_.substr(at_ + 1, end - at_ - 1);
+  // The first dialect has phrases only in double quotes. Redis OM puts all other words into single ones.
+  const bool is_quoted = query_[at_] == '"' || !options_.is_first_dialect;
   at_ = end + 1;
-  if (!text.empty()) return add_words(text, {.is_quoted = true}, scope);
+  if (!text.empty()) return add_words(text, {.is_quoted = is_quoted}, scope);
   std::vector<api::KeyRange> empty_texts;
   for (size_t place = 0; place < index_.schema.size(); ++place) {
     if ((scope.places >> place & 1) == 0 || !index_.schema[place].indexes_empty) continue;

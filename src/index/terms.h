@@ -26,6 +26,8 @@ std::string tag_term(const api::IndexDefinition& index, size_t place, std::strin
 // Returns the beginning of the terms of all tags with this prefix. REQUIRES: it has at most kTagPrefixBytesMax,
 // or the index is derived.
 std::string tag_prefix(const api::IndexDefinition& index, size_t place, std::string_view prefix);
+// Whether the term of a tag in a row may lack the end of the tag.
+inline bool may_be_cut(std::string_view term) { return term.size() >= kTagPrefixBytesMax + 16 + 3; }
 // The term of exactly these bytes.
 std::string bytes_term(size_t place, std::string_view bytes);
 std::string number_term(size_t place, double number);

@@ -125,6 +125,23 @@ std::optional<Vector> vector_of_json(const api::VectorOptions& options, std::str
   return if_valid(options, std::move(vector));
 }
 
+std::string bytes_of(const api::VectorOptions& options, const Vector& vector) {
+  std::string bytes;
+  const auto add = [&bytes](auto stored) {
+    bytes.append_range(std::bit_cast<std::array<char, sizeof(stored)>>(stored));
+  };
+  for (const double element : vector) {
+    if (options.type == ElementType::kFloat32) add(static_cast<float>(element));
+    if (options.type == ElementType::kFloat64) add(element);
+    if (options.type == ElementType::kFloat16) add(static_cast<_Float16>(element));
+    if (options.type == ElementType::kBfloat16)
+      add(static_cast<uint16_t>(std::bit_cast<uint32_t>(static_cast<float>(element)) >> 16));
+    if (options.type == ElementType::kInt8) add(static_cast<int8_t>(element));
+    if (options.type == ElementType::kUint8) add(static_cast<uint8_t>(element));
+  }
+  return bytes;
+}
+
 double distance(api::DistanceMetric metric, const Vector& first, const Vector& second) {
   if (metric == api::DistanceMetric::kL2)
     return sum_of(first, second, [](double a, double b) { return (a - b) * (a - b); });

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -18,6 +19,8 @@ size_t vector_bytes(const api::VectorOptions& options);
 std::optional<Vector> vector_of_bytes(const api::VectorOptions& options, std::string_view bytes);
 // A number is rounded to the type, unless that is an integer. REQUIRES: the text is a JSON value.
 std::optional<Vector> vector_of_json(const api::VectorOptions& options, std::string_view text);
+// REQUIRES: the vector is a result of one of them.
+std::string bytes_of(const api::VectorOptions& options, const Vector& vector);
 
 // Never NaN. With kCosine, a vector of zeros has the distance 1 from all. REQUIRES: the sizes are equal.
 double distance(api::DistanceMetric metric, const Vector& first, const Vector& second);

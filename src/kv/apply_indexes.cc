@@ -18,6 +18,7 @@ Status apply(GroupState& state, const BeginIndex& command, Version, api::Command
   for (const ShardInfo& shard : state.shards.all())
     here.push_back(api::within(command.index.keyspace, shard.start, shard.end));
   IndexState known{.definition = command.index, .unbuilt = index::unite(std::move(here))};
+  if (command.index.is_derived()) known.unbuilt.clear();
   known.has_unbuilt_arrivals = known.unbuilt != state.served_ranges(command.index.keyspace);
   state.indexes.put(state.draft, std::move(known));
   result.applied = true;

@@ -150,6 +150,11 @@ class LookupRead final : public IndexRead {
     work_ += lookup_.condition.nodes.size() * (row.terms.size() + 1) / 32;
     if (!is_live(encoded_key, row)) return {};
     if (row.is_bad) return ++setting_.answer.bad, Status();
+    if (!lookup_.condition.can_test(row)) {
+      return invalid_argument(
+          fmt::format("{} has a tag of 256 bytes or more, so only an index with a TEXT field can find the end of it",
+                      api::key_text(api::decoded_key(encoded_key))));
+    }
     if (!lookup_.condition.holds_for(row, setting_.clock)) return {};
     ++setting_.answer.total;
     if (lookup_.limit == 0) return {};
@@ -366,14 +371,23 @@ std::unique_ptr<IndexRead> make_read(Arguments&&... arguments) {
 
 }  // namespace
 
+uint64_t built_percent(const engine::Engine& engine, const index::Ranges& served, const index::Ranges& unbuilt) {
+  const auto keys_in = [&](const index::Ranges& ranges) {
+    uint64_t keys = 0;
+    for (const api::KeyRange& each : ranges) keys += engine.approximate_count(Family::kData, each.start, each.end);
+    return keys;
+  };
+  return 99 - std::min<uint64_t>(99, 100 * keys_in(unbuilt) / (keys_in(served) + 1));
+}
+
 Result<std::unique_ptr<IndexRead>> IndexRead::begin(Setting setting, index::GroupQuestion question) {
   auto* const lookup = std::get_if<index::Lookup>(&question.what);
-  if (lookup != nullptr &&
-      (!lookup->condition.is_well_formed() || lookup->limit > index::kMatchesMax ||
-       std::ranges::contains(lookup->condition.nodes, index::Condition::Kind::kDerived, &index::Condition::Node::kind)))
-    return invalid_argument("the search is malformed");
+  const Status malformed = invalid_argument("the search is malformed");
+  if (lookup != nullptr && (!lookup->condition.is_well_formed() || lookup->limit > index::kMatchesMax))
+    return malformed;
   if (setting.snapshot == nullptr || !(setting.answer.is_built || (lookup != nullptr && lookup->takes_unbuilt)))
     return make_read<NoRead>(std::move(setting));
+  if (lookup != nullptr && !lookup->condition.suits_rows()) return malformed;
   if (lookup != nullptr) return make_read<LookupRead>(std::move(setting), std::move(*lookup));
   if (const auto* const audit = std::get_if<index::Audit>(&question.what))
     return make_read<AuditRead>(std::move(setting), *audit);

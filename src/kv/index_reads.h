@@ -18,6 +18,9 @@ struct Overdue {
   WallMillis deadline;
 };
 
+// An estimate below 100.
+uint64_t built_percent(const engine::Engine& engine, const index::Ranges& served, const index::Ranges& unbuilt);
+
 class IndexRead {
  public:
   struct Setting {

@@ -71,6 +71,7 @@ Status Indexes::load() {
     states_.emplace(state.definition.id, state);
   }
   note_states_changed();
+  dirty_.mark_all();
   return it->status();
 }
 
@@ -78,6 +79,7 @@ void Indexes::note_states_changed() {
   set_listens(!states_.empty());
   has_unique_ =
       std::ranges::any_of(states_, [](const auto& each) { return each.second.definition.has_unique_field(); });
+  dirty_.keep_only([this](api::IndexId id) { return states_.contains(id); });
 }
 
 const IndexState* Indexes::find(api::IndexId id) const {
@@ -88,6 +90,7 @@ const IndexState* Indexes::find(api::IndexId id) const {
 void Indexes::put(Draft& draft, IndexState state) {
   const api::IndexId id = state.definition.id;
   if (state.unbuilt.empty()) state.has_unbuilt_arrivals = false;
+  if (state.definition.is_derived()) dirty_.note_begun(id);
   draft.put_raw(Family::kMeta, state_key(id), write_fields(state));
   states_[id] = std::move(state);
   note_states_changed();
@@ -109,7 +112,12 @@ void Indexes::on_change(Draft& draft, const Change& change) {
     return (has_type(change.record) || has_type(change.old)) && index.covers(change.encoded_key);
   };
   if (is_planted("index_keeps_deleted_keys") && change.record == nullptr) return;
-  if (std::ranges::any_of(states_, is_concerned) && !follow(draft, change)) changed_.emplace(change.encoded_key);
+  bool has_rows = false;
+  for (const auto& each : states_) {
+    if (!is_concerned(each)) continue;
+    each.second.definition.is_derived() ? dirty_.mark(each.first, change.encoded_key) : void(has_rows = true);
+  }
+  if (has_rows && !follow(draft, change)) changed_.emplace(change.encoded_key);
 }
 
 // At later changes with one version, a transaction may have written the parts of still later ones.
@@ -117,7 +125,7 @@ bool Indexes::follow(Draft& draft, const Change& change) {
   if (!types::has_splices(change.edits) || !is_in_place(change) || !change.record->is_document) return false;
   if (change.old->version == change.version || changed_.contains(change.encoded_key)) return false;
   if (const auto costly = costly_.find(change.encoded_key); costly != costly_.end() && costly->second) return false;
-  for (const auto& [id, state] : states_) {
+  for (const auto& [id, state] : with_rows()) {
     const api::IndexDefinition& index = state.definition;
     if (!index.covers(change.encoded_key) || !index::has_type_of(index, *change.record)) continue;
     const Result<std::optional<index::Row>> old = stored_row(draft, rows_prefix(id).append(change.encoded_key));
@@ -131,7 +139,9 @@ bool Indexes::follow(Draft& draft, const Change& change) {
 }
 
 void Indexes::on_clear(Draft&, std::string_view low, std::string_view high, Version) {
-  if (!is_planted("index_ignores_flushes")) cleared_.push_back({std::string(low), std::string(high)});
+  if (is_planted("index_ignores_flushes")) return;
+  cleared_.push_back({std::string(low), std::string(high)});
+  dirty_.mark_range(low, high);
 }
 
 void Indexes::end_request(Draft& draft) {
@@ -151,7 +161,7 @@ void Indexes::catch_up(Draft& draft) {
 
 Status Indexes::update_rows(Draft& draft) {
   constexpr size_t kCostlyBytesMin = 16_KiB;
-  for (const auto& [id, state] : states_) {
+  for (const auto& [id, state] : with_rows()) {
     if (!cleared_.empty()) FLUX_RETURN_IF_ERROR(erase_cleared(draft, state.definition));
   }
   for (const std::string& key : changed_) {
@@ -160,7 +170,7 @@ Status Indexes::update_rows(Draft& draft) {
       continue;
     }
     const size_t before = read_bytes_;
-    for (const auto& [id, state] : states_) {
+    for (const auto& [id, state] : with_rows()) {
       if (state.definition.covers(key)) FLUX_RETURN_IF_ERROR(refresh(draft, state.definition, key));
     }
     if (read_bytes_ - before >= kCostlyBytesMin) costly_.emplace(key, false);
@@ -207,7 +217,7 @@ Result<size_t> Indexes::export_rows(Draft& draft, ChunkItem& item) const {
   size_t bytes = 0;
   if (states_.empty() || item.is_part) return bytes;
   FLUX_TRY(const Record record, read_record(*item.record));
-  for (const auto& [id, state] : states_) {
+  for (const auto& [id, state] : with_rows()) {
     const api::IndexDefinition& index = state.definition;
     if (!record.is_spread || !index::has_type_of(index, record) || !index.covers(item.key)) continue;
     if (bytes > kMovedRowBytesMax) break;
@@ -221,7 +231,7 @@ Result<size_t> Indexes::export_rows(Draft& draft, ChunkItem& item) const {
 Status Indexes::import_rows(Draft& draft, const ChunkItem& item, const Record& record, const api::KeyRange& shard) {
   if (states_.empty() || !record.is_spread) return {};
   changed_.erase(item.key);
-  for (const auto& [id, state] : states_) {
+  for (const auto& [id, state] : with_rows()) {
     const api::IndexDefinition& index = state.definition;
     if (!index.covers(item.key)) continue;
     const auto sent = item.rows.find(id);
@@ -264,7 +274,7 @@ bool Indexes::needs_claims(const api::DecodedRequest& request) const {
 
 Result<std::vector<std::string>> Indexes::claims_of(Draft& draft, std::string_view encoded_key, WallMillis now) const {
   std::vector<std::string> claims;
-  for (const auto& [id, state] : states_) {
+  for (const auto& [id, state] : with_rows()) {
     if (!state.definition.has_unique_field() || !state.definition.covers(encoded_key)) continue;
     FLUX_TRY(const std::optional<index::Row> row, stored_row(draft, rows_prefix(id).append(encoded_key)));
     if (row) index::append_claims(state.definition, *row, now, claims);

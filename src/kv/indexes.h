@@ -4,10 +4,12 @@
 //   kIndex  id | 'r' | encoded key           the key's index::Row
 //           id | 'e' | term | encoded key    the size of the term (varint): an entry, one for each term of the row
 //
-// After each request the rows of its changed keys are made anew. Owned by one worker; not thread-safe.
+// After each request the rows of its changed keys are made anew. A derived index has no rows: its changed keys are only
+// marked (dirty_keys.h). Owned by one worker; not thread-safe.
 #pragma once
 
 #include <map>
+#include <ranges>
 #include <set>
 #include <string>
 #include <vector>
@@ -15,6 +17,7 @@
 #include "api/request_codec.h"
 #include "index/ranges.h"
 #include "index/row.h"
+#include "kv/dirty_keys.h"
 #include "kv/draft.h"
 #include "kv/shard_command.h"
 
@@ -51,7 +54,11 @@ class Indexes final : public ChangeSink {
   Status load();
 
   const std::map<api::IndexId, IndexState>& all() const { return states_; }
+  auto with_rows() const {
+    return states_ | std::views::filter([](const auto& each) { return !each.second.definition.is_derived(); });
+  }
   const IndexState* find(api::IndexId id) const;
+  DirtyKeys& dirty() { return dirty_; }
   // Adds an index, or replaces its state.
   void put(Draft& draft, IndexState state);
   // Erases an index with its rows and entries.
@@ -103,6 +110,7 @@ class Indexes final : public ChangeSink {
   engine::Engine& engine_;
   std::map<api::IndexId, IndexState> states_;
   bool has_unique_ = false;
+  DirtyKeys dirty_;
   // The keys and ranges that the current request has changed and erased.
   std::set<std::string, std::less<>> changed_;
   std::vector<api::KeyRange> cleared_;

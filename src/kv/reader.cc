@@ -84,29 +84,26 @@ void Reader::read(const api::ReadRequest& request, WallMillis wall, Rng& rng, Re
              request.what);
 }
 
+Status Reader::check_indexes_answer(api::KeyspaceRef keyspace) const {
+  if (state_.epoch.is_restoring()) return api::loading();
+  if (!state_.epoch.is_importing(keyspace.id)) return {};
+  return {ErrorCode::kPrecondition, "the indexes of the keyspace answer when its import has ended"};
+}
+
 Result<std::unique_ptr<IndexRead>> Reader::begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
                                                       WallMillis wall) {
   FLUX_CHECK(!state_.has_unwritten);
-  if (state_.epoch.is_restoring()) return api::loading();
-  if (state_.epoch.is_importing(keyspace.id))
-    return Status(ErrorCode::kPrecondition, "the indexes of the keyspace answer when its import has ended");
+  FLUX_RETURN_IF_ERROR(check_indexes_answer(keyspace));
   FLUX_TRY(index::GroupQuestion question, read_fields<index::GroupQuestion>(request.question, "a read of an index"));
   IndexRead::Setting setting{
       .clock = state_.clock(), .wall = wall, .answer = {.served = state_.served_ranges(keyspace)}};
   const IndexState* const state = state_.indexes.find(question.index);
-  if (state == nullptr || state->definition.keyspace != keyspace)
+  if (state == nullptr || state->definition.keyspace != keyspace || state->definition.is_derived())
     return IndexRead::begin(std::move(setting), std::move(question));
-  const auto keys_in = [this](const index::Ranges& ranges) {
-    uint64_t keys = 0;
-    for (const api::KeyRange& each : ranges)
-      keys += state_.engine.approximate_count(Family::kData, each.start, each.end);
-    return keys;
-  };
   const index::Ranges unbuilt = state_.unbuilt_of(*state);
   index::GroupAnswer& answer = setting.answer;
   answer.is_built = unbuilt.empty();
-  answer.built_percent =
-      answer.is_built ? 100 : 99 - std::min<uint64_t>(99, 100 * keys_in(unbuilt) / (keys_in(answer.served) + 1));
+  answer.built_percent = answer.is_built ? 100 : built_percent(state_.engine, answer.served, unbuilt);
   setting.index = state->definition;
   setting.snapshot = state_.engine.snapshot_to_read();
   return IndexRead::begin(std::move(setting), std::move(question));

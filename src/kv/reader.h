@@ -52,6 +52,7 @@ class Reader {
   void read(const api::ReadRequest& request, WallMillis wall, Rng& rng, ReadOutcome& outcome);
   Result<std::unique_ptr<IndexRead>> begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
                                                 WallMillis wall);
+  Status check_indexes_answer(api::KeyspaceRef keyspace) const;
   void prefetch(api::KeyspaceRef keyspace, std::span<const std::string_view> keys);
   LocksMet locks_met_by(const api::ReadRequest& request, WallMillis wall);
   Result<types::Supply> supply(std::string_view encoded_key, const types::Wanted& wanted, WallMillis wall);

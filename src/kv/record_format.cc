@@ -11,6 +11,7 @@ namespace {
 constexpr uint8_t kHasDeadline = 1;
 constexpr int kTypeShift = 1;
 constexpr int kDocumentType = 7;
+constexpr int kBloomType = 16;  // the bit between them says whether the record is spread
 constexpr uint8_t kIsSpread = 16;
 constexpr uint8_t kHasFieldDeadlines = 64;
 
@@ -29,7 +30,9 @@ uint64_t read_u64_ordered(std::string_view eight_bytes) {
 void append_record(std::string& out, const Record& record) {
   const bool has_field_deadlines = record.first_field_deadline != types::kNever;
   std::array<char, 1 + 4 * sizeof(uint64_t)> header{};  // one append costs less than several
-  const int type = record.is_document ? kDocumentType : static_cast<int>(record.type);
+  const int type = record.is_document                      ? kDocumentType
+                   : record.type == api::ValueType::kBloom ? kBloomType
+                                                           : static_cast<int>(record.type);
   header[0] = static_cast<char>((record.deadline ? kHasDeadline : 0) | type << kTypeShift |
                                 (record.is_spread ? kIsSpread : 0) | (has_field_deadlines ? kHasFieldDeadlines : 0));
   size_t size = 1;
@@ -49,7 +52,8 @@ Result<Record> read_record(std::string_view bytes) {
   if (flags > kHasDeadline) {
     const int type = (flags & ~(kIsSpread | kHasFieldDeadlines)) >> kTypeShift;
     record.is_document = type == kDocumentType;
-    if (!record.is_document) record.type = static_cast<api::ValueType>(type);
+    if (!record.is_document)
+      record.type = type == kBloomType ? api::ValueType::kBloom : static_cast<api::ValueType>(type);
     record.is_spread = (flags & kIsSpread) != 0;
     const bool has_field_deadlines = (flags & kHasFieldDeadlines) != 0;
     const bool may_have_them = record.type == api::ValueType::kHash && record.is_spread;

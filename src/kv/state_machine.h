@@ -96,7 +96,10 @@ class StateMachine final : private GroupCommands {
   const Indexes& indexes() const { return state_.indexes; }
   // The served keys that may lack their rows.
   index::Ranges unbuilt_of(const IndexState& index) const { return state_.unbuilt_of(index); }
-  // Arguments and requirement as for read(), which does all steps at once. The result must not outlive the engine.
+  // They do not during a restore or an import.
+  Status check_indexes_answer(api::KeyspaceRef keyspace) const { return reader_.check_indexes_answer(keyspace); }
+  // Arguments and requirement as for read(), which does all steps at once. The result must not outlive the engine. A
+  // derived index counts as unbuilt here; see derived_index.h.
   Result<std::unique_ptr<IndexRead>> begin_read(const api::IndexRequest& request, api::KeyspaceRef keyspace,
                                                 WallMillis wall) {
     return reader_.begin_read(request, keyspace, wall);

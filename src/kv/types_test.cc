@@ -639,9 +639,11 @@ TEST_F(TypesTest, each_row_has_a_sample_that_runs_and_refuses_another_type) {
     const std::string others =
         api::write_strings(std::vector<std::string_view>(parsed.keys.size(), is_of_strings ? "members" : "text"));
     wrong.keys = others;
-    const ErrorCode refusal = row.name == "msetex" || row.name == "json.mget" ? ErrorCode::kOk
-                              : row.name == "delex"                           ? ErrorCode::kInvalidArgument
-                                                                              : ErrorCode::kWrongType;
+    const ErrorCode refusal =
+        row.name == "msetex" || row.name == "json.mget" || row.name == "bf.exists" || row.name == "bf.mexists"
+            ? ErrorCode::kOk
+        : row.name == "delex" ? ErrorCode::kInvalidArgument
+                              : ErrorCode::kWrongType;
     EXPECT_EQ(group.run(wrong).code, refusal) << sample;
     const api::CommandResult result = group.run(parsed.operation());
     EXPECT_EQ(result.code, ErrorCode::kOk) << sample;

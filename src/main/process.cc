@@ -181,6 +181,7 @@ NodeProcess::~NodeProcess() {
   login_executor_.reset();
   json_executor_.reset();
   side_threads_.clear();
+  search_threads_.clear();
   paced_.clear();
   access_.reset();
   foreign_peers_.reset();
@@ -209,6 +210,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   background_ = std::make_unique<env::ThreadExecutor>("flux-background", env::ThreadExecutor::Priority::kLow);
   login_executor_ = std::make_unique<env::ThreadExecutor>("flux-login", env::ThreadExecutor::Priority::kLow);
   script_executor_ = std::make_unique<env::ThreadExecutor>("flux-scripts");
+  aggregation_executor_ = std::make_unique<env::ThreadExecutor>("flux-aggregate");
   node::NodeOptions node_options = options.node;
   if (!options.password_file.empty()) {
     FLUX_TRY(node_options.default_user_rules, rules_with_password(options.password_file));
@@ -223,7 +225,10 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
   requests_->set_slow_count_max(options.slow_count_max);
   meter_ = std::make_unique<DoorsAndDiskMeter>(times_, *certificates_, loops_, [this] { return node_->stats(); });
   std::vector<env::Loop*> loops;
-  std::vector<env::Executor*> side_threads;
+  std::vector<env::Executor*> side_threads, search_threads;
+  // With one thread, a long search would hold up the writes to all other indexes.
+  while (search_threads.size() < std::max<size_t>(loops_.size(), 2))
+    search_threads.push_back(search_threads_.emplace_back(std::make_unique<env::ThreadExecutor>("flux-search")).get());
   for (const auto& loop : loops_) {
     loops.push_back(loop.get());
     side_threads.push_back(side_threads_.emplace_back(std::make_unique<env::ThreadExecutor>("flux-reads")).get());
@@ -253,6 +258,7 @@ Status NodeProcess::open(const ProcessOptions& options, std::function<void(const
                                  },
                              .thread = script_executor_.get(),
                              .spare_engines = spare_engines_},
+               .search_threads = std::move(search_threads),
                .meter = meter_.get(),
                .watch_loop = &watch_loop_,
                .on_door_call = [this](
@@ -342,6 +348,7 @@ Status NodeProcess::open_doors(const ProcessOptions& options) {
                     .memory_bytes_max = [this] { return node_->memory_bytes_max(); },
                     .room = node_->memory_room(),
                     .script_thread = script_executor_.get(),
+                    .aggregation_thread = aggregation_executor_.get(),
                     .changed_settings = [this] { return node_settings_->changed_by_config_set(); }},
                 .sentinel = sentinel_options(options),
                 .listen_sentinel = options.listen_sentinel,
@@ -481,6 +488,7 @@ void NodeProcess::stop_threads() {
   for (std::thread& thread : threads_) thread.join();
   threads_.clear();
   script_executor_.reset();  // a script may use the RESP door
+  aggregation_executor_.reset();
   spare_engines_->close();
 }
 
@@ -547,6 +555,7 @@ Status NodeProcess::shut_down() {
   login_executor_.reset();
   json_executor_.reset();
   side_threads_.clear();
+  search_threads_.clear();
   return node_->close();
 }
 

@@ -89,8 +89,10 @@ class NodeProcess {
   std::unique_ptr<env::Executor> login_executor_;  // hashes passwords
   std::unique_ptr<env::Executor> json_executor_;   // converts large bodies of etcd's clients
   std::unique_ptr<env::Executor> script_executor_;
+  std::unique_ptr<env::Executor> aggregation_executor_;
   const std::shared_ptr<node::SpareEngines> spare_engines_ = std::make_shared<node::SpareEngines>();
   std::vector<std::unique_ptr<env::Executor>> side_threads_;  // one for each loop
+  std::vector<std::unique_ptr<env::Executor>> search_threads_;
   std::map<std::string, std::string> settings_;
   server::ReadLevel default_level_;
   DoorTimes times_;

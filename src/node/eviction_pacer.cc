@@ -30,9 +30,12 @@ void EvictionPacer::pace(const api::EvictionPolicies& policies, bool measures_pr
   MemoryPressure::Load load;
   for (const auto& [id, replica] : parts_.replicas.all()) {
     refresh(*replica, policies);
-    load.data_bytes += replica->record().data_bytes;
-    load.evictable_bytes += replica->record().evictable_bytes;
-    load.engine_bytes += replica->engine().memory_used();
+    // An index shrinks by the same share as its keys.
+    const DerivedIndexes::Memory indexes = replica->reads().derived_indexes().memory(policies);
+    load.data_bytes += replica->record().data_bytes + indexes.live_bytes;
+    load.evictable_bytes +=
+        replica->record().evictable_bytes + (replica->record().evictable_bytes > 0 ? indexes.evictable_bytes : 0);
+    load.engine_bytes += replica->engine().memory_used() + indexes.bytes;
   }
   MemoryPressure& pressure = parts_.shared.pressure;
   pressure.set_load(parts_.number, load);

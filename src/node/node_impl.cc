@@ -425,6 +425,9 @@ void NodeImpl::stop_services() {
 
 Status NodeImpl::close() {
   persister_->stop();
+  for (size_t i = 0; i < workers_.size(); ++i) {
+    for (const auto& [id, replica] : workers_.at(i).replicas()) replica->reads().derived_indexes().save_links();
+  }
   stop_services();
   FLUX_RETURN_IF_ERROR(engines_->flush());
   FLUX_RETURN_IF_ERROR(wal_->close());

@@ -97,7 +97,8 @@ struct World {
   // Gets the traces of requests that other nodes forward to this one. May be null.
   api::RequestLog* requests = nullptr;
   Scripting scripting = {};
-  ProcessMeter* meter = nullptr;  // is used on one loop; null: the node keeps no samples
+  std::vector<env::Executor*> search_threads = {};  // for derived indexes; none: the side threads do that, too
+  ProcessMeter* meter = nullptr;                    // is used on one loop; null: the node keeps no samples
   // Opens the store of the engine rocksdb. Null: RocksDB does, on the real disk.
   std::function<Result<std::unique_ptr<engine::RocksStore>>(const std::string& dir, const engine::RocksOptions&)>
       open_store = nullptr;

@@ -540,7 +540,7 @@ void Router::route(WaitingRead read) {
 void Router::send(GroupId group, WaitingRead read) {
   if (Replica* replica = readable_replica(group); replica != nullptr) {
     // A follower learns only from the leader's next message what is committed. Whoever watches a feed would notice.
-    const bool wants_leader = read.copies() != nullptr || read.awaits() ||
+    const bool wants_leader = read.wants_leader || read.copies() != nullptr || read.awaits() ||
                               (read.feed() != nullptr && read.attempts == 0) ||
                               (read.asks_for_use() && replica->evictor().counts_uses());
     const NodeId leader = replica->core().leader();
@@ -561,10 +561,11 @@ void Router::send(GroupId group, WaitingRead read) {
 void Router::send_to_peer(GroupId group, WaitingRead read) {
   const api::ReadRequest request = read.view(read_keys_);
   const ClusterState& known = *worker_.cluster_state();
-  NodeId near = read.attempts > 0 || read.awaits() || read.asks_for_use() || !client::is_weak(request)
-                    ? kNobody
-                    : client::nearest_replica(known.config->group(group), *known.topology, worker_.options().site,
-                                              self_, self_.value());
+  NodeId near =
+      read.attempts > 0 || read.wants_leader || read.awaits() || read.asks_for_use() || !client::is_weak(request)
+          ? kNobody
+          : client::nearest_replica(known.config->group(group), *known.topology, worker_.options().site, self_,
+                                    self_.value());
   if (known.silent.contains(near)) near = kNobody;
   const NodeId target = near != kNobody ? near : choose_peer(leader_cache_, group);
   if (target == kNobody) return reroute(std::move(read));

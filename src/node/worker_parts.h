@@ -44,6 +44,8 @@ struct NodeShared {
   std::function<void(env::Loop& loop, api::AdminDone done)> catch_up;
   // See ReconcilerHost::report_load. Thread-safe.
   std::function<void(LoadReport report)> report_load;
+  SearchThreads search_threads{world.search_threads.empty() ? world.side_threads : world.search_threads};
+  const LinkFiles links{world.fs, options.data_dir};
 
   // A node of a large cluster does not greet all others, so it knows this only once the cluster has the version.
   bool all_nodes_support(ClusterVersion version) const {

@@ -1,5 +1,5 @@
 flux_library(rdb
-  SOURCES dump.cc encoding.cc file_reader.cc file_writer.cc pieces.cc stream_reader.cc stream_writer.cc value_reader.cc
+  SOURCES bloom.cc dump.cc encoding.cc file_reader.cc file_writer.cc pieces.cc stream_reader.cc stream_writer.cc value_reader.cc
     value_writer.cc
   DEPS types api base
   USES absl::flat_hash_set PkgConfig::ISAL)

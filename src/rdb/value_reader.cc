@@ -7,6 +7,7 @@
 
 #include "api/limits.h"
 #include "base/text.h"
+#include "rdb/bloom.h"
 #include "rdb/stream.h"
 #include "types/answer.h"
 #include "types/args.h"
@@ -185,6 +186,7 @@ class ValueReader {
   Loss read_module_value() {
     const uint64_t id = in_.length();
     if (id == kDocumentAsText) return read_document();
+    if (id == kBloomFilter && read_bloom(in_, pieces_)) return {};
     in_.skip_module_fields();
     if (is_document_type(id)) return {.what = std::string(kUnreadDocument), .is_whole = true};
     return {.what = "a value of the module type " + module_type_name(id), .is_whole = true};

@@ -4,6 +4,7 @@
 #include <bit>
 
 #include "api/elements.h"
+#include "rdb/bloom.h"
 #include "rdb/encoding.h"
 #include "rdb/format.h"
 #include "rdb/stream.h"
@@ -77,6 +78,8 @@ Status write_value(const Output& out, std::optional<std::string_view> key, const
     begin(layout);
     return write_stream(out, value, layout);
   }
+  if (value.type == api::ValueType::kBloom)
+    return begin(kModule), write_length(encoder, kBloomFilter), write_bloom(out, value);
   Extent extent;
   FLUX_RETURN_IF_ERROR(
       for_each_contents(value, [&](std::string_view contents) { return measure(value.type, contents, extent); }));

@@ -116,7 +116,59 @@ bool read_json(const api::IndexDefinition& index, types::String& string, std::op
   return true;
 }
 
+Status read_hash_parts(const types::Hash& hash, std::span<const index::Part> wanted, std::vector<index::Part>& found) {
+  if (wanted.empty()) {
+    size_t bytes = 0;
+    FLUX_RETURN_IF_ERROR(hash.walk(0, [&](uint32_t, std::string_view name, std::string_view value) {
+      found.emplace_back(std::string(name), std::string(value));
+      return (bytes += name.size() + value.size() + sizeof(index::Part)) <= api::kReadBytesMax;
+    }));
+    return bytes <= api::kReadBytesMax ? Status() : index::too_many_matches();
+  }
+  for (size_t bytes = 0; const index::Part& part : wanted) {
+    FLUX_TRY(const std::optional<std::string_view> value, hash.get(part.text));
+    if (!value) continue;
+    if ((bytes += value->size()) > api::kReadBytesMax) return index::too_many_matches();
+    found.emplace_back(part.name, std::string(*value));
+  }
+  return {};
+}
+
+Status read_json_parts(types::String& string, std::span<const index::Part> wanted, std::vector<index::Part>& found) {
+  if (wanted.empty()) return found.emplace_back("$", std::string(string.whole())), Status();
+  json::Parts* const parts = string.document_parts();
+  Result<std::string_view> text = std::string_view();
+  if (parts == nullptr) text = string.is_document() ? string.whole() : json::check(string.whole());
+  FLUX_RETURN_IF_ERROR(text.status());
+  for (size_t bytes = 0; const index::Part& part : wanted) {
+    FLUX_TRY(const json::Path path, json::Path::parse(part.text));
+    bool has_value = false;
+    const auto add = [&](std::string_view value) {
+      if (!std::exchange(has_value, true)) bytes += found.emplace_back(part.name, json::text_of(value)).text.size();
+    };
+    parts != nullptr ? void(json::select(*parts, path, add))
+                     : void(std::ranges::for_each(json::select(*text, path), add));
+    if (bytes > api::kReadBytesMax) return index::too_many_matches();
+  }
+  return {};
+}
+
 }  // namespace
+
+Result<std::vector<index::Part>> read_parts(types::Store& store, std::string_view encoded_key,
+                                            const types::Record& record, WallMillis now,
+                                            std::span<const index::Part> wanted) {
+  types::Context context{.store = store, .now = now};
+  std::vector<index::Part> found;
+  if (record.is_string()) {
+    types::String string(context, encoded_key, &record);
+    FLUX_RETURN_IF_ERROR(read_json_parts(string, wanted, found));
+  } else {
+    FLUX_RETURN_IF_ERROR(read_hash_parts(types::Hash(context, encoded_key, &record), wanted, found));
+  }
+  FLUX_RETURN_IF_ERROR(context.failure);
+  return found;
+}
 
 Result<std::optional<Document>> read_document(const api::IndexDefinition& index, types::Store& store,
                                               std::string_view encoded_key, const types::Record& record, WallMillis now,

@@ -2,11 +2,12 @@
 #pragma once
 
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "api/index.h"
+#include "index/group_reads.h"
 #include "types/store.h"
 
 namespace flux::search {
@@ -28,6 +29,12 @@ struct Document {
 Result<std::optional<Document>> read_document(const api::IndexDefinition& index, types::Store& store,
                                               std::string_view encoded_key, const types::Record& record, WallMillis now,
                                               std::optional<size_t> only = {});
+
+// Returns the parts that the document has of the wanted ones, or all of it if none is wanted. REQUIRES: read_document()
+// finds a document that is not bad.
+Result<std::vector<index::Part>> read_parts(types::Store& store, std::string_view encoded_key,
+                                            const types::Record& record, WallMillis now,
+                                            std::span<const index::Part> wanted);
 
 // The keys as the index has last seen them. An index keeps no true vector and no whole text, so it reads them here.
 class Source {

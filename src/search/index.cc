@@ -178,6 +178,12 @@ std::vector<std::string> Index::keys_in(const api::KeyRange& range, size_t count
   return keys;
 }
 
+bool Index::agrees_with(std::string_view encoded_key, const std::optional<Document>& document) const {
+  const auto key = entries_.find(encoded_key);
+  if (key == entries_.end() || !document) return key == entries_.end() && !document;
+  return key->second.digest == digest_of(*document) && key->second.deadline == document->deadline;
+}
+
 size_t Index::bytes() const {
   constexpr size_t kBytesOfTreeNode = 32;
   size_t bytes = key_bytes_ + entries_.size() * (sizeof(Entries::value_type) + kBytesOfTreeNode) +

@@ -41,6 +41,8 @@ class Index {
   // Only served keys are found, counted and due.
   void serve(index::Ranges encoded_keys);
   bool needs_tidying() const;
+  // If so, tidy() renumbers the documents, and leaves the graphs alone.
+  bool is_compaction_due() const { return dead_count_ * 4 > keys_.size(); }
   // Does a slice of the work that makes the index smaller and faster. No answer depends on it, except for the choice of
   // neighbours. The source may be newer than the index.
   Status tidy(Source& source);
@@ -50,12 +52,17 @@ class Index {
   // --- Keys. Views are valid until the next change. ---
   // Returns the first keys in a range, served or not.
   std::vector<std::string> keys_in(const api::KeyRange& range, size_t count_max) const;
+  bool has(std::string_view encoded_key) const { return entries_.contains(encoded_key); }
+  // Whether put() would change nothing.
+  bool agrees_with(std::string_view encoded_key, const std::optional<Document>& document) const;
   // The first deadline. The index keeps no time: when the deadline has passed, put() the key again before a search.
   using Due = std::pair<WallMillis, std::string_view>;
   std::optional<Due> first_due() const { return due_.empty() ? std::nullopt : std::optional(*due_.begin()); }
   size_t count() const { return visible_count_; }
   size_t bad_count() const { return bad_count_; }
   size_t bytes() const;
+  // The share of the bytes that will stay when the dead documents are gone.
+  double live_share() const { return 1 - static_cast<double>(dead_count_) / static_cast<double>(keys_.size() + 1); }
 
   // --- For searches ---
   const api::IndexDefinition& definition() const { return definition_; }
@@ -85,7 +92,6 @@ class Index {
   void retire(Entry& entry);
   void add_fields(DocId doc, const Document& document);
   void add_field(DocId doc, size_t place, const FieldValues& values, std::vector<std::string>& terms);
-  bool is_compaction_due() const { return dead_count_ * 4 > keys_.size(); }
   void compact();
 
   const api::IndexDefinition definition_;

@@ -64,6 +64,8 @@ HWY_EXPORT(bytes_product);
 HWY_EXPORT(floats_product);
 HWY_EXPORT(floats_distance);
 
+void use_baseline_kernels() { hwy::SetSupportedTargetsForTest(HWY_STATIC_TARGET); }
+
 float product_of_bytes(const float* first, const float* second, size_t count) {
   return HWY_DYNAMIC_DISPATCH(bytes_product)(first, second, count);
 }

@@ -18,4 +18,7 @@ float product_of_bytes(const float* first, const float* second, size_t count);
 float product_of_floats(const float* first, const float* second, size_t count);
 float squared_distance_of_floats(const float* first, const float* second, size_t count);
 
+// From now on the process rounds alike on all processors, which a simulation needs. Not thread-safe.
+void use_baseline_kernels();
+
 }  // namespace flux::search

@@ -207,12 +207,10 @@ class Matcher {
 
   Matches match(size_t, const index::TagPart& part) {
     Bitmap found(index_.numbers());
-    const std::string_view wanted = std::string_view(part.prefix).substr(1);
     const Dictionary::Terms& terms = index_.terms().terms();
     for (auto at = terms.lower_bound(part.prefix.substr(0, 1));
          at != terms.end() && at->first.front() == part.prefix.front() && meter_.count(); ++at) {
-      const std::string_view tag = std::string_view(at->first).substr(1, at->first.size() - 3);
-      if (part.is_suffix ? tag.ends_with(wanted) : tag.contains(wanted)) add_docs(at->second, found);
+      if (part.holds_for(at->first)) add_docs(at->second, found);
     }
     return visible(std::move(found));
   }
@@ -376,14 +374,6 @@ bool fits(const api::IndexDefinition& index, const Node& node, bool is_last) {
 }
 
 }  // namespace
-
-void Statistics::add(const Statistics& other) {
-  documents += other.documents;
-  lengths.resize(other.lengths.size());
-  holders.resize(other.holders.size());
-  std::ranges::transform(lengths, other.lengths, lengths.begin(), std::plus());
-  std::ranges::transform(holders, other.holders, holders.begin(), std::plus());
-}
 
 Status check_condition(const api::IndexDefinition& index, const index::Condition& condition) {
   Status malformed = invalid_argument("the search is malformed");

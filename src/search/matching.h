@@ -4,21 +4,12 @@
 #include <optional>
 #include <vector>
 
-#include "index/condition.h"
+#include "index/group_reads.h"
 #include "search/true_distances.h"
 
 namespace flux::search {
 
-// What a score needs to know about all documents. With the sum over all groups, no score depends on the sharding.
-struct Statistics {
-  uint64_t documents = 0;
-  std::vector<uint64_t> lengths = {};  // the number of words, for each field
-  std::vector<uint64_t> holders = {};  // for each node of the condition: the documents that have its word
-
-  // REQUIRES: both are about one condition, or this is empty.
-  void add(const Statistics& other);
-  static void fields(auto& self, auto& io) { io(self.documents, self.lengths, self.holders); }
-};
+using index::Statistics;
 
 struct Matches {
   struct Score {

@@ -10,9 +10,7 @@ namespace {
 
 using Ranked = Ranking::Ranked;
 
-const index::Nearest* nearest_of(const Question& question) {
-  return question.condition.nodes.back().as<index::Nearest>();
-}
+const index::Nearest* nearest_of(const Question& question) { return question.condition.nearest(); }
 
 // The origin whose distance decides the order, or null.
 const index::Origin* sorting_origin(const Question& question) {
@@ -109,6 +107,7 @@ class Search {
   Result<std::vector<Ranked>> rank(Ranking ranking) {
     if (const index::Origin* const origin = sorting_origin(question_))
       return rank_by_distance(std::move(ranking), *origin);
+    if (question_.is_by_key) return rank_by_heads(std::move(ranking), [](DocId) { return uint64_t{0}; });
     if (question_.sort_by.empty()) {
       auto next = matches_.scores.begin();
       return rank_by_heads(std::move(ranking), [&](DocId doc) {
@@ -200,8 +199,19 @@ class Search {
 
 bool Question::needs_statistics() const {
   const auto is_word = [](const index::Condition::Node& node) { return node.as<index::Word>() != nullptr; };
-  const bool is_best_first = sort_by.empty() && nearest_of(*this) == nullptr;
+  const bool is_best_first = sort_by.empty() && !is_by_key && nearest_of(*this) == nullptr;
   return limit > 0 && (wants_scores || is_best_first) && std::ranges::any_of(condition.nodes, is_word);
+}
+
+Question question_of(const index::Lookup& lookup) {
+  return {.condition = lookup.condition,
+          .sort_by = lookup.derived.sort_by,
+          .is_descending = lookup.is_descending,
+          .after = lookup.after,
+          .limit = lookup.limit,
+          .wants_scores = lookup.derived.wants_scores,
+          .is_by_key = lookup.only_lists,
+          .statistics = lookup.derived.statistics};
 }
 
 std::vector<const index::Origin*> named_origins(const index::Condition& condition) {
@@ -232,24 +242,6 @@ Result<Found> search(const Index& index, const Question& question, Source& sourc
   FLUX_RETURN_IF_ERROR(check_question(index.definition(), question));
   Result<Found> found = Search(index, question, source, meter).run();
   return meter.has_stopped() ? types::WorkMeter::stopped() : std::move(found);
-}
-
-Found merge(const Question& question, std::vector<Found> answers) {
-  Found all;
-  for (Found& answer : answers) {
-    all.total += answer.total;
-    std::ranges::move(answer.hits, std::back_inserter(all.hits));
-  }
-  const auto keep_first = [&](uint64_t count, std::string Hit::* rank) {
-    std::ranges::sort(all.hits, {}, rank);
-    all.hits.resize(std::min<uint64_t>(all.hits.size(), count));
-  };
-  if (const index::Nearest* const nearest = nearest_of(question)) {
-    all.total = std::min<uint64_t>(all.total, nearest->count);
-    keep_first(nearest->count, &Hit::nearness);
-  }
-  keep_first(question.limit, &Hit::rank);
-  return all;
 }
 
 }  // namespace flux::search

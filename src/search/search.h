@@ -1,4 +1,4 @@
-// Answers a question from the index of one group, and merges the answers of all groups. Start reading here.
+// Answers a question from the index of one group. Start reading here.
 #pragma once
 
 #include <optional>
@@ -17,15 +17,18 @@ struct Question {
   std::string after = {};  // a rank; not with a Nearest
   uint64_t limit = 10;
   bool wants_scores = false;
+  bool is_by_key = false;                     // and not the best one first, so that no change of a score moves a match
   std::optional<Statistics> statistics = {};  // of all groups; none: there is only one
 
   // Whether the answer depends on the statistics.
   bool needs_statistics() const;
   static void fields(auto& self, auto& io) {
     io(self.condition, self.sort_by, self.after, self.limit, self.statistics,
-       flags(self.is_descending, self.wants_scores));
+       flags(self.is_descending, self.wants_scores, self.is_by_key));
   }
 };
+
+Question question_of(const index::Lookup& lookup);
 
 struct Hit {
   std::string encoded_key;
@@ -33,16 +36,12 @@ struct Hit {
   std::string nearness;  // with a Nearest: the rank by its distance
   double score = 0;
   std::vector<std::optional<double>> distances = {};  // for each of named_origins(), unless the key is out of its range
-  static void fields(auto& self, auto& io) {
-    io(self.encoded_key, self.rank, self.nearness, self.score, self.distances);
-  }
 };
 
 struct Found {
   uint64_t total = 0;
-  // With a Nearest, one group may have more than the limit: which of them count depends on the other groups.
+  // With a Nearest, one group may have more than the limit: see index::keep_first().
   std::vector<Hit> hits = {};
-  static void fields(auto& self, auto& io) { io(self.total, self.hits); }
 };
 
 // The vectors of a condition from which a hit shows its distance. They point into the condition.
@@ -53,7 +52,5 @@ Status check_question(const api::IndexDefinition& index, const Question& questio
 // The source must have the keys as the index has seen them. Errors: those of the source, of check_question() and of
 // find_matches(), and WorkMeter::stopped().
 Result<Found> search(const Index& index, const Question& question, Source& source, types::WorkMeter& meter);
-// REQUIRES: the answers are to this question, and no two groups serve one key.
-Found merge(const Question& question, std::vector<Found> answers);
 
 }  // namespace flux::search

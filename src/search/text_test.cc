@@ -241,9 +241,11 @@ TEST(Text, queries_and_scores_equal_a_model_with_any_sharding) {
     for (const auto& [hit, key] : std::views::zip(found->hits, keys_of(*found)))
       ASSERT_NEAR(hit.score, query.scores.at(key), 1e-5);
     ASSERT_TRUE(std::ranges::is_sorted(found->hits, std::greater(), &Hit::score));
-    Found first = *found;
-    first.hits.resize(std::min<size_t>(first.hits.size(), 7));
-    ASSERT_EQ(write_fields(three.ask(query.text, {.condition = {}, .limit = 7}).value()), write_fields(first));
+    const Found first = three.ask(query.text, {.condition = {}, .limit = 7}).value();
+    ASSERT_EQ(first.total, found->total);
+    ASSERT_EQ(first.hits.size(), std::min<size_t>(found->hits.size(), 7));
+    for (const auto& [hit, same] : std::views::zip(first.hits, found->hits))
+      ASSERT_EQ(std::tie(hit.encoded_key, hit.rank, hit.score), std::tie(same.encoded_key, same.rank, same.score));
   }
   EXPECT_LT(one.indexes[0].numbers(), 120U);
 }
@@ -333,6 +335,8 @@ TEST_F(Shelf, options_change_how_words_are_read) {
   EXPECT_THAT(find("(run | dog) cat", {.near = {.slop = 1, .is_ordered = true}}), ElementsAre("a"));
   EXPECT_THAT(find("@title:cat dog", {.is_first_dialect = true}), ElementsAre("b"));
   EXPECT_THAT(find("@title:dog|big @body:dog", {.is_first_dialect = true}), ElementsAre("a"));
+  EXPECT_THAT(find("@title:'cat runs'", {.is_first_dialect = true}), ElementsAre("b", "a"));
+  EXPECT_THAT(find("@title:'cat runs'"), ElementsAre());
   for (const char* query : {"@title:cat dog", "$p", "cat-dog", "cat? the dog!", "cat -the"})
     EXPECT_EQ(find(query).size(), 2U) << query;
   for (const char* query : {"@title:users\\.ann*", "@title:*notes"})

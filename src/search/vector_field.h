@@ -45,6 +45,7 @@ class VectorField {
   using ReadVector = absl::FunctionRef<Result<index::Vector>(DocId)>;
   Status tidy(ReadVector read);
   size_t unlinked_count() const { return options_.has_graph ? nodes_.size() - graph_.size() : 0; }
+  size_t linked_count() const { return graph_.size(); }
   size_t bytes() const;
 
   // The links name vectors by their digests, and no document. So they cannot be wrong, however old they are.

@@ -1,11 +1,12 @@
 flux_library(server
   SOURCES blocking_call.cc change_json.cc element_edits.cc feed_snapshot.cc feed_snapshot_collections.cc gather_facts.cc
-    index_calls.cc index_groups.cc listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
+    aggregation.cc aggregations.cc index_calls.cc index_groups.cc index_lookups.cc
+    listing.cc open_feed.cc prefix_filter.cc read_as_of.cc read_level.cc request_timer.cc
     access/access.cc access/authorization.cc access/edit.cc access/judge.cc access/login_delays.cc access/principal.cc
     access/secret.cc access/subnet.cc access/user_table.cc
     access/audit_line.cc access/audit_log.cc audited_requests.cc dry_run.cc etcd_operations.cc gate.cc operations.cc paced_kv.cc
     claiming_kv.cc
-  DEPS admin commands doctor index types acl api env base
+  DEPS admin commands doctor search index types acl api env base
   USES absl::flat_hash_map absl::strings absl::time Boost::headers Boost::json OpenSSL::Crypto)
 set_target_properties(flux_server PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
 foreach(door resp http grpc wire etcd)

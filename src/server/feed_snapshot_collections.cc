@@ -75,8 +75,8 @@ Status CollectionReader::take(Collection& collection, const api::ReadReply& repl
   }
   FLUX_RETURN_IF_ERROR(reply.status);
   const api::Item& item = reply.items[0];
-  // As for a large string, the reader learns only that it must read the key.
-  if (item.value.size() > api::kRequestBytesMax) return give_up(collection), Status();
+  // As for a large string, the reader learns only that it must read the key. A Bloom filter does not know its items.
+  if (item.value.size() > api::kRequestBytesMax || type == api::ValueType::kBloom) return give_up(collection), Status();
   FLUX_TRY(const api::Strings strings, api::read_strings(item.value));
   if (strings.empty()) return {ErrorCode::kCorruption, "a page of a collection has no cursor"};
   newest_ = std::max(newest_, item.version);

@@ -1,5 +1,6 @@
 #include "server/index_calls.h"
 
+#include <absl/strings/numbers.h>
 #include <fmt/core.h>
 
 #include <algorithm>
@@ -7,8 +8,10 @@
 
 #include "acl/commands.h"
 #include "api/rate_refusal.h"
+#include "server/aggregations.h"
 #include "server/find_keyspace.h"
 #include "server/index_groups.h"
+#include "server/index_lookups.h"
 #include "server/paced_kv.h"
 #include "types/json.h"
 
@@ -19,44 +22,16 @@ constexpr Micros kBuildWait = Millis(1'000);
 constexpr Micros kBuildPause = Millis(10);
 // Up to this offset, the groups also return the documents that are skipped. That saves a round.
 constexpr uint64_t kNearOffsetMax = 100;
-constexpr size_t kReturnedPartsMax = 1'024;
 constexpr uint64_t kDeletedOfRequest = 1'000;
-
-Result<index::Lookup> lookup_of(const SearchIndex& search, const api::IndexDefinition& index) {
-  if (search.limit > index::kMatchesMax || search.offset > kSearchOffsetMax) {
-    return invalid_argument(
-        fmt::format("a search may skip {} matches and return {}", kSearchOffsetMax, index::kMatchesMax));
-  }
-  if (search.parts.size() > kReturnedPartsMax || search.filters.size() > api::kIndexFieldsMax) {
-    return invalid_argument(
-        fmt::format("a search may return {} fields, and have {} filters", kReturnedPartsMax, api::kIndexFieldsMax));
-  }
-  index::Lookup lookup{.is_descending = search.is_descending, .after = search.cursor, .parts = search.parts};
-  FLUX_TRY(lookup.condition, index::parse_query(index, search.query, search.parameters));
-  for (const std::string& filter : search.filters) {
-    FLUX_TRY(const index::Condition more, index::parse_query(index, filter, search.parameters));
-    std::ranges::copy(more.nodes, std::back_inserter(lookup.condition.nodes));
-    lookup.condition.nodes.push_back({index::Condition::Kind::kAnd, 2});
-  }
-  if (!search.sort_by.empty()) {
-    FLUX_TRY(const size_t place, index.place_of(search.sort_by));
-    lookup.sort_by = static_cast<uint32_t>(place);
-  }
-  for (index::Part& part : lookup.parts) {
-    if (const Result<size_t> place = index.place_of(part.text); place.ok()) part.text = index.schema[*place].path;
-    if (index.source == api::IndexSource::kJson) FLUX_RETURN_IF_ERROR(types::json::Path::parse(part.text).status());
-  }
-  return lookup;
-}
 
 // One call at a node. Its steps under way keep it alive.
 class IndexJob : public std::enable_shared_from_this<IndexJob> {
  public:
-  IndexJob(env::Loop& loop, api::KvService& kv, api::AdminService& admin, access::Principal principal, IndexCall call,
-           IndexDone done)
-      : loop_(loop),
-        kv_(kv),
-        admin_(admin),
+  IndexJob(const IndexServices& services, access::Principal principal, IndexCall call, IndexDone done)
+      : loop_(services.loop),
+        kv_(services.kv),
+        admin_(services.admin),
+        aggregations_(services.aggregations),
         principal_(std::move(principal)),
         call_(std::move(call)),
         done_(std::move(done)) {}
@@ -78,7 +53,9 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
     FLUX_TRY(keyspace_, find_keyspace(admin_, call_.keyspace));
     if (const auto* const create = std::get_if<CreateIndex>(&call_.what)) return begin_create(*create);
     // Another node may have answered a change that this one has yet to learn.
-    const bool is_search = std::holds_alternative<SearchIndex>(call_.what) && find_index();
+    const bool is_search =
+        (std::holds_alternative<SearchIndex>(call_.what) || std::holds_alternative<AggregateIndex>(call_.what)) &&
+        find_index();
     if (!is_search && !std::exchange(has_caught_up_, true)) {
       // Without a controller, what this node knows is the best answer.
       return admin_.catch_up([self = shared_from_this()](const Status&) { self->start(); }), Status();
@@ -86,10 +63,10 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
     if (std::holds_alternative<ListIndexes>(call_.what)) return list(), Status();
     if (!find_index()) return {ErrorCode::kNotFound, std::string(kUnknownIndex)};
     FLUX_RETURN_IF_ERROR(check_rights(groups_->index()));
-    if (const auto* const search = std::get_if<SearchIndex>(&call_.what)) {
-      FLUX_TRY(lookup_, lookup_of(*search, groups_->index()));
-      search_from(search->offset);
-    } else if (const auto* const verify = std::get_if<VerifyIndex>(&call_.what)) {
+    if (const auto* const search = std::get_if<SearchIndex>(&call_.what)) return begin_search(*search);
+    if (std::holds_alternative<AggregateIndex>(call_.what) || std::holds_alternative<ReadCursor>(call_.what))
+      return aggregate();
+    if (const auto* const verify = std::get_if<VerifyIndex>(&call_.what)) {
       const std::string_view all_keys;  // its cursor may name any of them
       FLUX_RETURN_IF_ERROR(principal_.check(
           {.command = command(), .database = call_.keyspace, .keys = {&all_keys, 1}, .are_prefixes = true}));
@@ -103,8 +80,8 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   }
 
   acl::CommandId command() const {
-    constexpr std::string_view kNames[] = {"ft.create", "ft.dropindex", "ft._list",
-                                           "ft.info",   "ft.search",    "ft.search"};
+    constexpr std::string_view kNames[] = {"ft.create", "ft.dropindex", "ft._list",     "ft.info",
+                                           "ft.search", "ft.search",    "ft.aggregate", "ft.cursor"};
     static_assert(std::size(kNames) == std::variant_size_v<decltype(call_.what)>);
     return acl::find_command(kNames[call_.what.index()]);
   }
@@ -157,11 +134,28 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
 
   // --- Searching ---
 
+  Status begin_search(const SearchIndex& search) {
+    FLUX_TRY(lookup_, lookup_of(search, groups_->index()));
+    if (std::ranges::contains(lookup_.condition.nodes, index::Condition::Kind::kDerived, &index::Condition::Node::kind))
+      FLUX_RETURN_IF_ERROR(check_version_reached(kVersion4, admin_.cluster_version()));
+    uint64_t offset = search.offset;
+    if (const index::Nearest* const nearest = lookup_.condition.nearest()) {
+      // Each page finds the nearest keys anew, so its cursor is an offset.
+      if (!search.cursor.empty() && !absl::SimpleAtoi(search.cursor, &offset))
+        return invalid_argument("the cursor is malformed");
+      offset = std::min<uint64_t>(offset, nearest->count);
+      if (std::min<uint64_t>(offset + search.limit, nearest->count) > index::kMatchesMax)
+        return invalid_argument(fmt::format("a search may return the {} nearest keys", index::kMatchesMax));
+    }
+    return search_from(offset), Status();
+  }
+
   void search_from(uint64_t offset) {
     const SearchIndex& search = std::get<SearchIndex>(call_.what);
     offset_ = search.limit == 0 ? 0 : offset;
-    const bool is_near = offset_ <= kNearOffsetMax && offset_ + search.limit <= index::kMatchesMax;
-    lookup_.limit = is_near ? offset_ + search.limit : std::min<uint64_t>(offset_, index::kMatchesMax);
+    const bool is_near = lookup_.condition.nearest() != nullptr ||
+                         (offset_ <= kNearOffsetMax && offset_ + search.limit <= index::kMatchesMax);
+    lookup_.limit = std::min<uint64_t>(offset_ + (is_near ? search.limit : 0), index::kMatchesMax);
     lookup_.wants_documents = is_near && search.wants_documents;
     groups_->look_up(lookup_, then(is_near ? &IndexJob::take_page : &IndexJob::skip_page));
   }
@@ -175,9 +169,20 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   void take_page(Found found) {
     std::vector<index::Match>& matches = found.matches;
     if (!matches.empty() && matches.size() == lookup_.limit && found.total > matches.size())
-      found.cursor = matches.back().rank;
+      found.cursor = lookup_.condition.nearest() != nullptr ? std::to_string(matches.size()) : matches.back().rank;
     matches.erase(matches.begin(), matches.begin() + static_cast<ptrdiff_t>(std::min<size_t>(offset_, matches.size())));
     answer(std::move(found));
+  }
+
+  Status aggregate() {
+    if (aggregations_ == nullptr) return {ErrorCode::kUnsupported, "this door has no aggregations"};
+    if (const auto* const call = std::get_if<AggregateIndex>(&call_.what))
+      return aggregations_->begin(loop_, groups_, *call, then(&IndexJob::answer)), Status();
+    aggregations_->read(loop_, {groups_->index().id, std::get<ReadCursor>(call_.what)},
+                        [self = shared_from_this()](Result<Found> rows) {
+                          rows.ok() ? self->answer(*std::move(rows)) : self->done_(rows.status());
+                        });
+    return {};
   }
 
   // --- Creating ---
@@ -185,6 +190,8 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   Status begin_create(const CreateIndex& create) {
     api::IndexDefinition index{0, keyspace_, call_.name, create.source, create.prefixes, create.schema};
     if (index.prefixes.empty()) index.prefixes.emplace_back();
+    if (!create.words.language.empty()) index.language = create.words.language;
+    index.stop_words = create.words.stop_words;
     index.is_unchecked = index.has_unique_field();
     index.takes_large_documents = index.source == api::IndexSource::kJson && admin_.cluster_version() >= kVersion4;
     FLUX_RETURN_IF_ERROR(index.check());
@@ -294,6 +301,7 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   env::Loop& loop_;
   api::KvService& kv_;
   api::AdminService& admin_;
+  Aggregations* const aggregations_;
   access::Principal principal_;
   IndexCall call_;
   IndexDone done_;
@@ -307,10 +315,22 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
   std::vector<index::Match> doomed_;
 };
 
+// Drops the options that have no effect, because a node of cluster version 3 could not read them.
+void simplify(IndexCall& call, ClusterVersion version) {
+  auto* const create = std::get_if<CreateIndex>(&call.what);
+  if (create != nullptr && !api::IndexDefinition{.schema = create->schema}.is_derived()) {
+    create->words = {};
+    for (api::IndexField& field : create->schema)
+      field.has_no_stems = field.is_sortable = field.is_unnormalized = field.has_suffix_trie = false;
+  }
+  if (auto* const search = std::get_if<SearchIndex>(&call.what); search != nullptr && version < kVersion4)
+    search->text = {};
+}
+
 }  // namespace
 
-void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, const access::Principal& principal,
-                IndexCall call, IndexDone done, api::TrafficGate* traffic) {
+void call_index(const IndexServices& services, const access::Principal& principal, IndexCall call, IndexDone done) {
+  env::Loop& loop = services.loop;
   const auto* const drop = std::get_if<DropIndex>(&call.what);
   if (drop != nullptr || std::holds_alternative<CreateIndex>(call.what)) {
     const std::string details =
@@ -319,13 +339,16 @@ void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, c
     done = with_audit(principal.audit(drop != nullptr ? "FT.DROPINDEX" : "FT.CREATE", details), std::move(done));
   }
   if (principal.caller() == nullptr) {
-    const auto keyspace = admin.keyspace(call.keyspace.empty() ? api::kDefaultKeyspaceName : call.keyspace);
+    simplify(call, kNewestVersion);
+    api::TrafficGate* const traffic = services.traffic;
+    const auto keyspace = services.admin.keyspace(call.keyspace.empty() ? api::kDefaultKeyspaceName : call.keyspace);
     api::RateLimit* const limit = keyspace && traffic != nullptr ? traffic->limit_of(keyspace->id) : nullptr;
     const Micros wait = limit != nullptr ? limit->reserve(1, loop.now(), PacedKv::kWaitMax) : Micros(0);
     if (wait > PacedKv::kWaitMax) return done(api::rate_refusal());
-    const auto job = std::make_shared<IndexJob>(loop, kv, admin, principal, std::move(call), std::move(done));
+    const auto job = std::make_shared<IndexJob>(services, principal, std::move(call), std::move(done));
     return wait == Micros(0) ? job->start() : void(loop.call_after(wait, [job] { job->start(); }));
   }
+  simplify(call, services.admin.cluster_version());
   const std::string bytes = write_fields(call);
   principal.caller()->services().relay->send(
       {.words = {kRelayedIndexCall, bytes}}, [done = std::move(done)](const Result<std::string_view>& answer) mutable {
@@ -336,8 +359,8 @@ void call_index(env::Loop& loop, api::KvService& kv, api::AdminService& admin, c
 void call_index(const LoopServices& services, const access::Principal& principal, IndexCall call, IndexDone done) {
   std::optional<api::TrafficGate> traffic;
   if (services.traffic != nullptr) traffic.emplace(*services.traffic);
-  call_index(*services.loop, *services.kv, *services.admin, principal, std::move(call), std::move(done),
-             traffic ? &*traffic : nullptr);
+  call_index(IndexServices{*services.loop, *services.kv, *services.admin, traffic ? &*traffic : nullptr}, principal,
+             std::move(call), std::move(done));
 }
 
 }  // namespace flux::server

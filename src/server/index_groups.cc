@@ -9,11 +9,14 @@
 #include "base/crc32c.h"
 #include "base/probe.h"
 #include "index/terms.h"
+#include "search/search.h"
+#include "server/index_messages.h"
 
 namespace flux::server {
 namespace {
 
 constexpr Micros kIndexPatience = Millis(5'000);
+constexpr Micros kAdvancingBuildPatience = Millis(60'000);
 constexpr Micros kRoundPauseMax = Millis(100);
 
 struct VerifyCursor {
@@ -72,6 +75,7 @@ index::GroupAnswer merged(std::vector<index::GroupAnswer> answers) {
     std::ranges::move(answer.faults, std::back_inserter(all.faults));
     std::ranges::move(answer.served, std::back_inserter(all.served));
     all.cursor = earlier(all.cursor, answer.cursor);
+    all.derived.add(answer.derived);
   }
   all.served = index::unite(std::move(all.served));
   all.built_percent /= std::max<size_t>(answers.size(), 1);
@@ -89,6 +93,8 @@ struct IndexGroups::Round {
   bool takes_unbuilt = false;
   std::vector<index::GroupAnswer> answers = {};
   size_t unanswered = 0;
+  uint64_t progress = 0;
+  MonoTime advanced = began;  // when the build of a derived index was last seen to advance
   Status failure = {};
 };
 
@@ -123,26 +129,39 @@ void IndexGroups::end_round(const std::shared_ptr<Round>& round) {
     obstacle = {ErrorCode::kUnavailable, "a shard is being handed over; see 'fluxctl plan list'"};
   }
   index::GroupAnswer all = merged(std::move(round->answers));
-  if (obstacle.ok() && (all.is_built || round->takes_unbuilt)) return round->done(std::move(all));
-  if (obstacle.ok()) {
-    const std::string why = all.faults.empty() ? "" : ", and " + all.faults.front();
-    obstacle = {ErrorCode::kTimeout, fmt::format("the index is being built; {} % are done{}", all.built_percent, why)};
-  }
+  if (std::exchange(round->progress, all.derived.progress) != all.derived.progress) round->advanced = loop_.now();
   const Micros waited = loop_.now() - round->began;
-  if (waited >= kIndexPatience) return round->done(obstacle);
+  const bool is_late = loop_.now() - round->advanced >= kIndexPatience || waited >= kAdvancingBuildPatience;
+  // Some clients number their new keys by the count of an index.
+  const bool takes_unbuilt = round->takes_unbuilt && (is_late || !all.derived.is_rebuilding);
+  if (obstacle.ok() && (all.is_built || takes_unbuilt)) return round->done(std::move(all));
+  if (obstacle.ok()) obstacle = index_is_being_built(all);
+  if (is_late) return round->done(obstacle);
   loop_.call_after(std::min(waited / 2 + Millis(1), kRoundPauseMax),
                    [self = shared_from_this(), round] { self->ask(round); });
 }
 
+// A first round sums what the scores need, so that they do not depend on the sharding.
 void IndexGroups::look_up(const index::Lookup& lookup, Done done) {
-  auto cut = [limit = lookup.limit, done = std::move(done)](Result<index::GroupAnswer> all) mutable {
+  if (!index_.is_derived() || admin_.groups_of(index_.keyspace).size() <= 1 ||
+      !search::question_of(lookup).needs_statistics())
+    return find_matches(lookup, std::move(done));
+  find_matches(
+      {.condition = lookup.condition, .derived = {.only_counts_words = true}},
+      [self = shared_from_this(), lookup = lookup, done = std::move(done)](Result<index::GroupAnswer> all) mutable {
+        if (!all.ok()) return done(std::move(all));
+        lookup.derived.statistics = std::move(all->derived.statistics);
+        self->find_matches(lookup, std::move(done));
+      });
+}
+
+void IndexGroups::find_matches(const index::Lookup& lookup, Done done) {
+  auto cut = [nearest = lookup.condition.nearest_count(), limit = lookup.limit,
+              done = std::move(done)](Result<index::GroupAnswer> all) mutable {
     if (!all.ok()) return done(std::move(all));
-    all->matches.resize(std::min<size_t>(all->matches.size(), limit));
+    index::keep_first(nearest, limit, all->matches, all->total);
     size_t bytes = 0;
-    for (const index::Match& match : all->matches) {
-      bytes += match.key.size() + match.rank.size();
-      for (const index::Part& part : match.parts) bytes += part.name.size() + part.text.size() + 8;
-    }
+    for (const index::Match& match : all->matches) bytes += match.bytes();
     if (bytes > api::kReadBytesMax) return done(index::too_many_matches());
     done(std::move(all));
   };
@@ -207,6 +226,11 @@ void IndexGroups::verify(std::string_view cursor, Done done) {
                                     .done = std::move(go_on),
                                     .began = loop_.now(),
                                     .only = at->group}));
+}
+
+Status index_is_being_built(const index::GroupAnswer& answer) {
+  const std::string why = answer.faults.empty() ? "" : ", and " + answer.faults.front();
+  return {ErrorCode::kTimeout, fmt::format("the index is being built; {} % are done{}", answer.built_percent, why)};
 }
 
 }  // namespace flux::server

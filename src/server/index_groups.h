@@ -22,7 +22,8 @@ class IndexGroups : public std::enable_shared_from_this<IndexGroups> {
 
   const api::IndexDefinition& index() const { return index_; }
 
-  // Errors of all of these: kNotFound if the index was dropped; kUnavailable if it is not built after some seconds.
+  // Errors of all of these: kNotFound if the index was dropped; kTimeout if it is not built after some seconds.
+  // They wait longer while the build of a derived index advances.
   using Done = absl::AnyInvocable<void(Result<index::GroupAnswer>)>;
   // Merges the answers of groups that together serve each key once.
   void look_up(const index::Lookup& lookup, Done done);
@@ -33,6 +34,7 @@ class IndexGroups : public std::enable_shared_from_this<IndexGroups> {
 
  private:
   struct Round;
+  void find_matches(const index::Lookup& lookup, Done done);
   void ask(const std::shared_ptr<Round>& round);
   void end_round(const std::shared_ptr<Round>& round);
   // The values before the cursor `end` that several keys seemed to have.
@@ -47,5 +49,8 @@ class IndexGroups : public std::enable_shared_from_this<IndexGroups> {
   api::AdminService& admin_;
   const api::IndexDefinition index_;
 };
+
+// The error for a search that has to wait, from the answer of the groups.
+Status index_is_being_built(const index::GroupAnswer& answer);
 
 }  // namespace flux::server

@@ -43,6 +43,10 @@ Result<Seen> receive_lengths(tool::RespClient& server) {
       return error_of(kLengthCommands[type], length.text);
     if (length.type == Type::kInteger) seen = {.digest = digest_of_length(type, static_cast<uint64_t>(length.integer))};
   }
+  // The header of a Bloom filter begins with the count of its items. A server may lack that command.
+  FLUX_TRY(const tool::RespReply chunk, server.receive());
+  if (chunk.items.size() == 2)
+    seen = {.digest = digest_of_length(std::size(kLengthCommands), Decoder(chunk.items[1].text).u64())};
   return seen;
 }
 
@@ -81,6 +85,7 @@ Result<std::vector<Seen>> look_at(tool::RespClient& server, std::span<const std:
     if (!is_large[i]) server.send({"DUMP", keys[i]});
     for (size_t type = 0; is_large[i] && type < std::size(kLengthCommands); ++type)
       server.send({kLengthCommands[type], keys[i]});
+    if (is_large[i]) server.send({"BF.SCANDUMP", keys[i], "0"});
     server.send({expiry, keys[i]});
   }
   std::vector<Seen> all(keys.size());

@@ -2,10 +2,14 @@
 
 #include <fmt/format.h>
 
+#include <ranges>
+#include <set>
+
 #include "base/log.h"
 #include "base/text.h"
 #include "tool/output.h"
 #include "transfer/comparison.h"
+#include "transfer/indexes.h"
 #include "transfer/source_replicas.h"
 
 namespace flux::transfer {
@@ -35,6 +39,7 @@ class CutOver {
       keys += compared;
     }
     FLUX_RETURN_IF_ERROR(compare_surplus());
+    FLUX_TRY(const std::string indexes, copy_all_indexes());
     FLUX_RETURN_IF_ERROR(narrow_suspects());
     if (!setting_.is_still_wanted()) return Status(ErrorCode::kCancelled, "the request was withdrawn");
     const MonoTime began = connection_.now();
@@ -54,7 +59,7 @@ class CutOver {
     if (!opened.ok())
       return Status(opened.code(),
                     opened.message() + "; the source refuses writes, so cut over again when the cluster answers");
-    const std::string text = report(keys);
+    const std::string text = report(keys) + indexes;
     if (setting_.leaves_source) return text;
     std::string replicas;
     for (Side& side : sides_) replicas += close_replicas(setting_.source, *side.master);
@@ -139,6 +144,26 @@ class CutOver {
                                                      [this, &side] { return catch_up(side, Follower::Depth::kTold); });
     }
     return setting_.copy_libraries(*sides_.front().master, *node_);
+  }
+
+  // Database 0 may have indexes without keys.
+  Result<std::string> copy_all_indexes() {
+    FLUX_TRY(const auto master, setting_.source.connect(sides_.front().address));
+    FLUX_TRY(const auto node, connect_to_node(setting_.common));
+    std::set<uint64_t> databases = {0};
+    // RediSearch has indexes only there, but lists them in every database.
+    FLUX_TRY(const auto facts, read_info(*master, "server"));
+    if (facts.contains("valkey_version") || facts.contains("fluxkv_version"))
+      databases.insert_range(setting_.destination.keyspaces() | std::views::keys);
+    std::string lines;
+    for (const uint64_t database : databases) {
+      const std::optional<std::string> keyspace = setting_.destination.databases().keyspace_of(database);
+      if (!keyspace) continue;
+      if (database != 0) FLUX_RETURN_IF_ERROR(ask(*master, {"SELECT", std::to_string(database)}).status());
+      FLUX_TRY(const std::string more, copy_indexes(*master, *node, *keyspace, setting_.skips_unsupported));
+      lines += more;
+    }
+    return lines;
   }
 
   // A pass over all keys takes as long as it takes.

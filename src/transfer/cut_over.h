@@ -18,6 +18,7 @@ struct CutOverSetting {
   absl::FunctionRef<Status(tool::RespClient& master, tool::RespClient& node)> copy_libraries;
   absl::FunctionRef<bool()> is_still_wanted;
   bool leaves_source = false;
+  bool skips_unsupported = false;
 };
 
 // Returns the text for the user. After an error the source takes writes, and the followers go on, unless the message

@@ -28,6 +28,7 @@ class Digest {
     for (Decoder in(piece.contents); in.remaining() > 0;) {
       const std::string_view element = in.bytes();
       if (type_ == kStream) add_record(element);
+      if (type_ == kBloom) add(count_++, element);
       if (type_ == kList || type_ == kSet) add(type_ == kList ? count_++ : 0, element);
       if (type_ != kSortedSet) continue;
       const std::string_view score = in.bytes();

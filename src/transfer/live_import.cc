@@ -243,8 +243,8 @@ class LiveImport {
         return copy_libraries(master, node);
       };
       const auto is_wanted = [this] { return is_cut_over_wanted(); };
-      const Result<std::string> text = cut_over(
-          {common_, source_, *destination_, followers_, copy, is_wanted, request.value_or(options_.leaves_source)});
+      const Result<std::string> text = cut_over({common_, source_, *destination_, followers_, copy, is_wanted,
+                                                 request.value_or(options_.leaves_source), options_.skips_unsupported});
       if (request) dir_.answer_request(text.status(), text.ok() ? *text : "");
       if (text.ok()) return tell(common_, "cut_over", *text), Status();
       if (!request) return Status(text.status()).with("no cut-over");

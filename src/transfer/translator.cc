@@ -65,6 +65,7 @@ Result<Translated> Translator::translate(uint64_t database, commands::Arguments 
   using enum Translated::Kind;
   const std::string name = lower(words.front());
   if (std::ranges::count(kWithoutEffect, name) != 0) return Translated();
+  if (name.starts_with("ft.") || name.starts_with("_ft.")) return Translated();  // the cut-over copies the indexes
   if (std::ranges::count(kOfMovingSlots, name) != 0 && !master_.slots.empty()) return slots_have_moved();
   if (name == "select" && words.size() == 2) {
     return Translated{.kind = kSelect, .database = static_cast<uint64_t>(parse_integer(words[1]).value_or(0))};

@@ -4,6 +4,7 @@ flux_library(types
     trigonometry.cc value.cc xxh3.cc
     json.cc json_answers.cc json_document.cc json_excerpts.cc json_find.cc json_key.cc json_number.cc json_outline.cc json_parts.cc
     json_path.cc json_regex.cc json_saving.cc json_scanner.cc json_select.cc
+    bloom.cc bloom_commands.cc bloom_shape.cc
     counter_commands.cc geo_commands.cc hash_commands.cc hyperloglog_commands.cc list_commands.cc set_commands.cc sort_commands.cc
     sorted_set_algebra.cc sorted_set_commands.cc stream_commands.cc stream_group_commands.cc stream_info_commands.cc
     stream_read_commands.cc string_commands.cc

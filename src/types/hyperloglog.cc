@@ -7,6 +7,7 @@
 #include <functional>
 
 #include "base/codec.h"
+#include "types/murmur.h"
 
 namespace flux::types {
 namespace {
@@ -26,21 +27,7 @@ constexpr size_t kSparseSketchBytesMax = 3'000;
 constexpr uint8_t kRunValueMax = 32;
 constexpr size_t kRunOfValuesMax = 4, kShortRunOfZerosMax = 64;
 
-// MurmurHash64A, with the seed that Redis uses.
-uint64_t sketch_hash(std::string_view bytes) {
-  constexpr uint64_t kFactor = 0xC6A4A7935BD1E995, kSeed = 0xADC83B19;
-  const auto fold = [](uint64_t bits) { return bits ^ bits >> 47; };
-  uint64_t hash = kSeed ^ bytes.size() * kFactor;
-  for (; bytes.size() >= sizeof(uint64_t); bytes.remove_prefix(sizeof(uint64_t))) {
-    hash = (hash ^ fold(get_fixed_at<uint64_t>(bytes.data()) * kFactor) * kFactor) * kFactor;
-  }
-  if (!bytes.empty()) {
-    uint64_t tail = 0;
-    std::memcpy(&tail, bytes.data(), bytes.size());
-    hash = (hash ^ tail) * kFactor;
-  }
-  return fold(fold(hash) * kFactor);
-}
+uint64_t sketch_hash(std::string_view bytes) { return murmur_hash(bytes, 0xADC83B19); }
 
 struct Run {
   uint8_t value = 0;

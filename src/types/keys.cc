@@ -83,7 +83,7 @@ size_t Keys::index_of(const Value& value) const {
 }
 
 void Keys::save(Value& value, std::string_view event, char of_class) {
-  constexpr std::string_view kClasses = "$hlszt";
+  constexpr std::string_view kClasses = "$hlsztgd";
   if ((traits_ & api::Operation::kWrites) == 0) return fail("the operation may only read");
   const size_t index = index_of(value);
   const char letter = of_class != 0 ? of_class : kClasses[static_cast<size_t>(opened_[index].type)];

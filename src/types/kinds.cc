@@ -1,5 +1,6 @@
 // The only place that lists the types.
 #include "types/await.h"
+#include "types/bloom.h"
 #include "types/byte_string.h"
 #include "types/etcd/etcd_store.h"
 #include "types/hash.h"
@@ -28,6 +29,8 @@ std::unique_ptr<Value> Value::open(api::ValueType type, Context& context, std::s
       return std::make_unique<Stream>(context, encoded_key, record);
     case api::ValueType::kEtcd:
       return std::make_unique<etcd::EtcdStore>(context, encoded_key, record);
+    case api::ValueType::kBloom:
+      return std::make_unique<Bloom>(context, encoded_key, record);
   }
   auto string = std::make_unique<String>(context, encoded_key, record);
   string->detach();

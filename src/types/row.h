@@ -168,6 +168,7 @@ T parse_keys(Args& args) {
 }
 
 // The rows of each file of commands.
+Rows bloom_rows();
 Rows etcd_rows();
 Rows geo_rows();
 Rows hash_rows();

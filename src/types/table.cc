@@ -10,6 +10,7 @@ namespace {
 
 struct Table {
   Table() {
+    add("bloom", bloom_rows());
     add("generic", sort_rows());
     add("geo", geo_rows());
     add("hash", hash_rows());

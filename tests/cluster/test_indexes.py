@@ -110,22 +110,33 @@ def test_all_kinds_of_writes_keep_an_index():
         assert run(connect(cluster.nodes[0], db=1), "FT._LIST") == []
 
 
+def test_a_tag_is_found_by_its_end_or_its_middle():
+    with Cluster(1, flags=SPREAD) as cluster:
+        client = connect(cluster.nodes[0])
+        add_people(client, 6)
+        run(client, "FT.CREATE i SCHEMA city TAG age NUMERIC")
+        assert found(client, "i", "@city:{*YORK | *sl*} @age:[1 4]") == ["person:00001", "person:00003", "person:00004"]
+        assert found(client, "i", "@city:{*sl}") == []
+        client.hset("long", "city", "x" * 300 + "york")
+        assert "long has a tag of 256 bytes" in error_of(client, "FT.SEARCH", "i", "@city:{*york}")
+
+
 def test_bad_requests_are_refused_by_name():
     with Cluster(1) as cluster:
         client = connect(cluster.nodes[0])
         run(client, "FT.CREATE i SCHEMA t TAG n NUMERIC")
-        for line, why in (("FT.CREATE i SCHEMA t TAG", "Index already exists"), ("FT.CREATE j SCHEMA t TEXT", "TEXT"),
-                          ("FT.CREATE j SCHEMA t GEO", "GEO"), ("FT.CREATE j SCHEMA t VECTOR FLAT 0", "VECTOR"),
+        for line, why in (("FT.CREATE i SCHEMA t TAG", "Index already exists"),
+                          ("FT.CREATE j SCHEMA t GEOSHAPE", "GEOSHAPE"),
                           ("FT.CREATE j SCHEMA t", "no kind"), ("FT.CREATE j SCHEMA", "1 to 32 fields"),
                           ("FT.CREATE j PREFIX 9 a SCHEMA t TAG", "count"),
                           ("FT.CREATE j FILTER x SCHEMA t TAG", "FILTER"),
                           ("FT.CREATE j SCHEMA t TAG t TAG", "two fields"),
                           ("FT.CREATE j SCHEMA t TAG SEPARATOR ab", "separator"),
-                          ("FT.CREATE j ON JSON SCHEMA $..a TAG", "offset 2"), ("FT.AGGREGATE i *", "FT.AGGREGATE"),
+                          ("FT.CREATE j ON JSON SCHEMA $..a TAG", "offset 2"),
                           ("FT.SEARCH j *", "Unknown index name"), ("FT.SEARCH i hello", "offset 0"),
                           ("FT.SEARCH i " + "(" * 9999, "nested"), ("FT.SEARCH i * LIMIT 0 10001", "10000"),
                           ("FT.SEARCH i * LIMIT -1 1", "LIMIT"), ("FT.SEARCH i * SORTBY x", "no field 'x'"),
-                          ("FT.SEARCH i * FILTER n 1 2]|*", "no number"), ("FT.SEARCH i * WITHSCORES", "WITHSCORES"),
+                          ("FT.SEARCH i * FILTER n 1 2]|*", "no number"), ("FT.SEARCH i * HIGHLIGHT", "HIGHLIGHT"),
                           ("FT.SEARCH i * DIALECT 3", "DIALECT"), ("FT.DROPINDEX i D", "not supported"),
                           ("JSON.SET k $ {", "offset 1"), ("JSON.SET k $.a 1", "at the root")):
             assert why in error_of(client, *line.split()), line
@@ -171,7 +182,7 @@ def test_http_grpc_and_fluxctl_page_with_cursors():
         assert keys == wanted and "cursor" not in page
         assert http("GET", gateway.http, "/search/none")[0] == 404
         assert http("GET", gateway.http, "/search/a%2Fb%20c?query=(")[0] == 400
-        assert http("PUT", gateway.http, "/indexes/x", {"fields": [{"name": "a", "kind": "text"}]})[0] == 400
+        assert http("PUT", gateway.http, "/indexes/x", {"fields": [{"name": "a", "kind": "shape"}]})[0] == 400
 
         def call(name, request, response):
             return Stub(cluster.nodes[1]).call(f"/fluxkv.v1.Index/{name}", request, response)

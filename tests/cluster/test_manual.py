@@ -15,7 +15,7 @@ def page(name):
 
 
 def test_the_examples_of_the_guides():
-    for name in ("caches", "change-feeds", "indexes", "keyspaces", "queues", "transactions"):
+    for name in ("bloom-filters", "caches", "change-feeds", "indexes", "keyspaces", "queues", "search", "transactions"):
         with Cluster(1) as cluster:
             ports = {"localhost:8379": f"127.0.0.1:{cluster.nodes[0].http}"}
             assert run_examples(page(f"guides/{name}.md"), cluster.nodes[0], ports) >= 3, name

@@ -87,10 +87,10 @@ AUTH p
 PING
 """
 
-CATEGORIES_OF_MODULES = (b"json", b"search")
+CATEGORIES_OF_MODULES = (b"json", b"search", b"bloom")
 NOT_IN_REDIS_7_0 = (b"flux.", b"hgetdel", b"hgetex", b"hsetex", b"hexpire", b"hpexpire", b"hpersist", b"httl", b"hpttl",
                     b"delex", b"delifeq", b"digest", b"msetex", b"waitaof", b"xackdel", b"xdelex", b"ft.", b"json.",
-                    b"increx", b"xidmprecord", b"xnack",
+                    b"bf.", b"increx", b"xidmprecord", b"xnack",
                     b"sentinel", b"commandlog", b"xcfgset", b"client|capa", b"client|no-touch", b"client|scope",
                     b"client|setinfo", b"script|show")
 

@@ -29,10 +29,10 @@ export type Change = WithBytes<"key" | "value" | "old"> & {
 
 export interface IndexDefinition {
   name: string;
-  fields: { name: string; kind: "tag" | "numeric" }[];
+  fields: { name: string; kind: "tag" | "numeric" | "text" | "vector" | "geo" }[];
 }
 
-export type Match = WithBytes<"key"> & { fields: (WithBytes<"name"> & WithBytes<"value">)[] };
+export type Match = WithBytes<"key"> & { score?: number; fields: (WithBytes<"name"> & WithBytes<"value">)[] };
 
 export interface SearchPage {
   total: number;

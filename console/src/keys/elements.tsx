@@ -55,6 +55,13 @@ const KINDS: Record<string, Kind | undefined> = {
       return pageOf(pairs.map(([member, score], at) => [String(Number(from) + at), score, bytesIn(member)]));
     },
   },
+  "MBbloom--": {
+    heads: ["Fact", "Value"],
+    load: async (run) => {
+      const words = (await run<(string | number | null)[]>("BF.INFO")).map((word) => String(word ?? "none"));
+      return { rows: words.flatMap((word, i) => (i % 2 === 0 ? [[word, words[i + 1] ?? ""]] : [])), next: undefined };
+    },
+  },
   stream: {
     heads: ["Id", "Fields"],
     async load(run, from = "-") {

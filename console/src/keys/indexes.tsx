@@ -13,7 +13,15 @@ import { type KeysProps, KeyspaceChoice } from "./keys";
 const PAGE_SIZE = 50;
 const FIELDS_SHOWN = 8;
 
-function MatchRow({ match, keyspace }: { match: Match; keyspace: Bytes }): VNode {
+const EXAMPLES: Record<IndexDefinition["fields"][number]["kind"], string> = {
+  tag: "{a | b}",
+  numeric: "[1 +inf]",
+  text: "(some words)",
+  geo: "[10.7 59.9 5 km]",
+  vector: "[VECTOR_RANGE 0.5 $vector]",
+};
+
+function MatchRow({ match, keyspace, hasScore }: { match: Match; keyspace: Bytes; hasScore: boolean }): VNode {
   const key = bytesOf(match, "key") ?? "";
   const fields = match.fields.slice(0, FIELDS_SHOWN).map((field) => {
     const [name, value] = [bytesOf(field, "name") ?? "", bytesOf(field, "value") ?? ""];
@@ -26,11 +34,23 @@ function MatchRow({ match, keyspace }: { match: Match; keyspace: Bytes }): VNode
           <Shown bytes={key} most={60} />
         </a>
       </td>
+      {hasScore && <td>{match.score?.toPrecision(3)}</td>}
       <td class="wide">
         <Shown bytes={fields.join(", ")} />
         {match.fields.length > FIELDS_SHOWN && <span class="aside">… {count(match.fields.length, "field")}</span>}
       </td>
     </tr>
+  );
+}
+
+function MatchTable({ matches, keyspace }: { matches: Match[]; keyspace: Bytes }): VNode {
+  const hasScore = matches.some(({ score }) => score !== undefined);
+  return (
+    <Table heads={hasScore ? ["Key", "Score", "Value"] : ["Key", "Value"]}>
+      {matches.map((match) => (
+        <MatchRow match={match} keyspace={keyspace} hasScore={hasScore} />
+      ))}
+    </Table>
   );
 }
 
@@ -43,7 +63,9 @@ function Matches({
   keyspace: Bytes;
   query: Route["query"];
 }): VNode {
-  const asked = { keyspace, query: query.query, sort: query.sort, descending: query.descending, cursor: query.cursor };
+  const { sort, descending, vector } = query;
+  const asked = { keyspace, query: query.query, sort, descending, cursor: query.cursor, vector };
+  const has = (...kinds: string[]): boolean => index.fields.some(({ kind }) => kinds.includes(kind));
   const page = useLoaded(
     (signal) =>
       get<SearchPage>("/search/", { key: fromText(index.name), query: { ...asked, limit: PAGE_SIZE }, signal }),
@@ -53,11 +75,17 @@ function Matches({
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
     const field = (name: string): Bytes | undefined => fromText((form.get(name) as string | null) ?? "") || undefined;
-    go({ query: field("query"), sort: field("sort"), descending: field("descending"), cursor: undefined });
+    go({
+      query: field("query"),
+      vector: field("vector"),
+      sort: field("sort"),
+      descending: field("descending"),
+      cursor: undefined,
+    });
     page.reload();
   };
   const example = index.fields.slice(0, 3).map((field) => {
-    return `@${field.name.replace(/\W/g, "\\$&")}:${field.kind === "tag" ? "{a | b}" : "[1 +inf]"}`;
+    return `@${field.name.replace(/\W/g, "\\$&")}:${EXAMPLES[field.kind]}`;
   });
   return (
     <>
@@ -69,17 +97,26 @@ function Matches({
           placeholder={example.join(" ")}
           defaultValue={toText(query.query ?? "")}
         />
+        {has("vector") && (
+          <input
+            name="vector"
+            aria-label="Vector"
+            placeholder="$vector: [0.5, 1]"
+            defaultValue={toText(vector ?? "")}
+          />
+        )}
         <select name="sort" aria-label="Order">
-          <option value="">By key</option>
-          {index.fields.map(({ name }) => (
-            <option value={name} selected={fromText(name) === query.sort}>
-              By {name}
-            </option>
-          ))}
+          <option value="">{has("text", "vector") ? "Best first" : "By key"}</option>
+          {index.fields
+            .filter(({ kind }) => kind !== "vector" && kind !== "geo")
+            .map(({ name }) => (
+              <option value={name} selected={fromText(name) === sort}>
+                By {name}
+              </option>
+            ))}
         </select>
         <label>
-          <input name="descending" type="checkbox" value="true" defaultChecked={query.descending === "true"} />{" "}
-          descending
+          <input name="descending" type="checkbox" value="true" defaultChecked={descending === "true"} /> descending
         </label>
         <button>Search</button>
       </form>
@@ -87,13 +124,7 @@ function Matches({
         {({ total, matches, cursor }) => (
           <>
             {total === 0 && <Empty title="No key matches" />}
-            {matches.length > 0 && (
-              <Table heads={["Key", "Value"]}>
-                {matches.map((match) => (
-                  <MatchRow match={match} keyspace={keyspace} />
-                ))}
-              </Table>
-            )}
+            {matches.length > 0 && <MatchTable matches={matches} keyspace={keyspace} />}
             <p class="spread aside">
               <span role="status">{count(total, "key")} in all</span>
               {query.cursor !== undefined && <a href={changedAddress({ cursor: undefined })}>First page</a>}

@@ -3,6 +3,7 @@
 #include <absl/strings/str_split.h>
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <chrono>
 #include <span>
 
@@ -21,10 +22,12 @@ struct IndexOptions {
   std::string name;
   std::vector<std::string> fields;
   std::vector<std::string> prefixes;
+  std::string language;
   bool is_json = false;
   bool deletes_keys = false;
   bool yes = false;
   std::string query = "*";
+  std::string vector;
   std::string sort;
   bool is_descending = false;
   bool is_keys_only = false;
@@ -34,7 +37,8 @@ struct IndexOptions {
 Result<json::object> ask_about_index(Common common, const IndexOptions& given, std::string_view method,
                                      std::string_view route, const std::string& parameters = "",
                                      const std::string& body = "") {
-  if (method != "GET") common.timeout_seconds = std::max(common.timeout_seconds, kIndexChangeSecondsMin);
+  if (method == "PUT" || method == "DELETE")
+    common.timeout_seconds = std::max(common.timeout_seconds, kIndexChangeSecondsMin);
   const std::string path =
       fmt::format("/{}{}{}?keyspace={}{}", route, given.name.empty() ? "" : "/", client::url_escaped(given.name),
                   client::url_escaped(given.keyspace), parameters);
@@ -42,24 +46,30 @@ Result<json::object> ask_about_index(Common common, const IndexOptions& given, s
   return parse_object(answer);
 }
 
+// The node checks the names and values. Returns false if this is no OPTION or OPTION=VALUE.
+bool add_field_option(json::object& field, const std::string& option) {
+  constexpr std::string_view kFlags[] = {"unique", "case_sensitive", "index_missing", "index_empty", "no_stems"};
+  constexpr std::string_view kTexts[] = {"separator", "metric", "type", "algorithm"};
+  constexpr std::string_view kNumbers[] = {"weight", "dimensions", "m", "ef_construction", "ef_runtime"};
+  const auto [name, value] = std::pair<std::string, std::string>(absl::StrSplit(option, absl::MaxSplits('=', 1)));
+  if (std::ranges::contains(kFlags, option)) return field[name] = true, true;
+  if (std::ranges::contains(kTexts, name) && name != option) return field[name] = value, true;
+  boost::system::error_code error;
+  return std::ranges::contains(kNumbers, name) && (field[name] = json::parse(value, error)).is_number();
+}
+
 // NAME[=PATH]:KIND[,OPTION...]
 Result<json::object> field_json(const std::string& spelled) {
   const size_t colon = spelled.rfind(':');
   if (colon == std::string::npos)
-    return invalid_argument(fmt::format("'{}' is not NAME:tag or NAME:numeric", escape(spelled)));
+    return invalid_argument(fmt::format("'{}' is not NAME:KIND, such as city:tag", escape(spelled)));
   const std::string names = spelled.substr(0, colon);
   const std::vector<std::string> words = absl::StrSplit(spelled.substr(colon + 1), ',');
   json::object field{{"name", names.substr(0, names.find('='))}, {"kind", words.front()}};
   if (const size_t equals = names.find('='); equals != std::string::npos) field["path"] = names.substr(equals + 1);
   for (const std::string& option : std::span(words).subspan(1)) {
-    if (option == "unique" || option == "case_sensitive" || option == "index_missing" || option == "index_empty") {
-      field[option] = true;
-    } else if (option.starts_with("separator=")) {
-      field["separator"] = option.substr(option.find('=') + 1);
-    } else {
-      return invalid_argument(
-          fmt::format("'{}' is not unique, case_sensitive, index_missing, index_empty or separator=C", escape(option)));
-    }
+    if (!add_field_option(field, option))
+      return invalid_argument(fmt::format("'{}' is no option of a field; see --help", escape(option)));
   }
   return field;
 }
@@ -75,9 +85,10 @@ Status create_index(const Common& common, const IndexOptions& given) {
     FLUX_TRY(json::object field, field_json(each));
     fields.push_back(std::move(field));
   }
-  const json::object body{{"on", given.is_json ? "json" : "hash"},
-                          {"prefixes", json::array(given.prefixes.begin(), given.prefixes.end())},
-                          {"fields", std::move(fields)}};
+  json::object body{{"on", given.is_json ? "json" : "hash"},
+                    {"prefixes", json::array(given.prefixes.begin(), given.prefixes.end())},
+                    {"fields", std::move(fields)}};
+  if (!given.language.empty()) body["language"] = given.language;
   FLUX_TRY(json::object index, ask_about_index(common, given, "PUT", "indexes", "", json::serialize(body)));
   FLUX_RETURN_IF_ERROR(wait_until({.pause = Millis(2'000), .quiet = Micros(0)}, [&]() -> Obstacle {
     if (!flag(index, "built")) {
@@ -141,9 +152,12 @@ Status query_index(const Common& common, const IndexOptions& given) {
   do {
     const std::string place =
         fmt::format("&limit={}&cursor={}", std::min(given.limit - shown, kMatchesOfPage), text(page, "cursor"));
-    FLUX_TRY(page, ask_about_index(common, given, "GET", "search", search + place));
+    FLUX_TRY(page, ask_about_index(common, given, given.vector.empty() ? "GET" : "POST", "search", search + place,
+                                   given.vector));
     for (const json::value& match : list(page, "matches")) {
       std::string line = shown_bytes(match.as_object(), "key");
+      if (const json::value* const score = match.as_object().if_contains("score"))
+        line += fmt::format("\t{:.4g}", score->to_number<double>());
       for (const json::value& field : list(match.as_object(), "fields"))
         line += fmt::format("\t{}={}", shown_bytes(field.as_object(), "name"), shown_bytes(field.as_object(), "value"));
       fmt::print("{}\n", common.format() == Format::kJson ? json::serialize(match) : line);
@@ -203,12 +217,16 @@ void add_index_commands(CLI::App& app, const Common& common, Run& run) {
   };
   CLI::App* const create = add("create", "Create an index, and wait until it is built", create_index);
   create
-      ->add_option("fields", given->fields,
-                   "NAME[=PATH]:tag or NAME[=PATH]:numeric, then any of ,unique ,case_sensitive ,index_missing "
-                   ",index_empty ,separator=C")
+      ->add_option(
+          "fields", given->fields,
+          "NAME[=PATH]:KIND, where KIND is tag, numeric, text, geo or vector, then any of ,unique "
+          ",case_sensitive ,index_missing ,index_empty ,separator=C. A text takes ,weight=W ,no_stems. A vector "
+          "needs ,dimensions=N ,metric=l2|ip|cosine and takes ,type=T ,algorithm=flat|hnsw ,m=N "
+          ",ef_construction=N ,ef_runtime=N")
       ->required();
   create->add_option("--prefix", given->prefixes, "Only keys that begin with this; may be repeated")
       ->allow_extra_args(false);
+  create->add_option("--language", given->language, "The language of the stems; without it, english");
   create->add_flag("--json", given->is_json, "Index strings that hold JSON, and not hashes");
   CLI::App* const drop = add("drop", "Drop an index", drop_index);
   drop->add_flag("--delete-keys", given->deletes_keys, "Delete its keys, too");
@@ -216,7 +234,9 @@ void add_index_commands(CLI::App& app, const Common& common, Run& run) {
   add("list", "List the indexes, and count their keys", list_indexes);
   CLI::App* const query = add("query", "Print the keys that match a query, one on each line", query_index);
   query->add_option("query", given->query, "Such as '@city:{Oslo} @age:[18 +inf]'")->capture_default_str();
-  query->add_option("--sort", given->sort, "The field to sort by; without it, the key");
+  query->add_option("--vector", given->vector, "An array of numbers, such as '[0.5,1]', which the query names $vector");
+  query->add_option("--sort", given->sort,
+                    "The field to sort by; without it, the distance or the score, and then the key");
   query->add_flag("--descending", given->is_descending, "The greatest value comes first");
   query->add_flag("--keys-only", given->is_keys_only, "Leave the values out");
   query->add_option("--limit", given->limit, "The most keys to print")->capture_default_str();

@@ -41,7 +41,7 @@ bool is_within_slice(uint64_t steps) { return steps < kRehearsedStepsMax; }
 bool FetchList::look_at_disk() {
   are_keys_slow_ = engine_.waits_for_disk(engine::Family::kData);
   are_parts_slow_ = engine_.waits_for_disk(engine::Family::kParts);
-  are_rows_slow_ = !state_machine_.indexes().all().empty() && engine_.waits_for_disk(engine::Family::kIndex);
+  are_rows_slow_ = !state_machine_.indexes().with_rows().empty() && engine_.waits_for_disk(engine::Family::kIndex);
   return are_keys_slow_ || are_parts_slow_;
 }
 
@@ -120,7 +120,7 @@ void FetchList::add_rows(api::KeyspaceRef keyspace, const api::Command& command)
   for (const api::KeyAccess& each : scope.keys()) {
     if (each.access != api::Access::kWrite) continue;
     const std::string key = api::encoded_key(keyspace, each.key);
-    for (const auto& [id, index] : state_machine_.indexes().all()) {
+    for (const auto& [id, index] : state_machine_.indexes().with_rows()) {
       if (index.definition.covers(key) && may_rehearse())
         rehearsals_.push_back(kv::rehearse_lookup(engine::Family::kIndex, kv::rows_prefix(id).append(key)));
     }

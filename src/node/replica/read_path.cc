@@ -77,11 +77,15 @@ ReadPath::ReadPath(ReplicaContext& replica, ReadAhead& ahead, Evictor& evictor, 
       writes_(writes),
       waits_(waits),
       key_feeds_(state_machine_.feeds(), std::bind_front(&WritePath::change_group, &writes_)),
-      long_reads_(replica, [this](WaitingRead read, kv::ReadOutcome& outcome, const api::ReadReply& reply) {
-        const env::ScopedActivity activity(host_.loop(), {"answering a long read", replica_.id()});
-        if (!goes_another_way(read, outcome)) send_outcome(read, outcome, reply);
-        replica_.wake();
-      }) {}
+      long_reads_(replica,
+                  [this](WaitingRead read, kv::ReadOutcome& outcome, const api::ReadReply& reply) {
+                    const env::ScopedActivity activity(host_.loop(), {"answering a long read", replica_.id()});
+                    if (!goes_another_way(read, outcome)) send_outcome(read, outcome, reply);
+                    replica_.wake();
+                  }),
+      derived_(replica, {.answer = std::bind_front(&ReadPath::answer_search, this),
+                         .expire_first = std::bind_front(&ReadPath::commit_expiry_then_read, this),
+                         .send_elsewhere = std::bind_front(&ReadPath::send_elsewhere, this)}) {}
 
 ReadPath::~ReadPath() { rhythm_.count(load_, {}); }
 
@@ -204,6 +208,7 @@ void ReadPath::pass_by_disk() {
 std::vector<WaitingRead> ReadPath::take_all() {
   std::vector<WaitingRead> all = queue_.take_all();
   long_reads_.take_all(all);
+  derived_.take_searches(all);
   return all;
 }
 
@@ -228,6 +233,7 @@ void ReadPath::answer() {
   if (queue_.has_searching() && replica_.running()) go_on_searching(queue_.take_searching());
   served_bytes_ = 0;
   if (!replica_.running() || replica_.is_engine_busy()) return;
+  derived_.maintain();
   if (queue_.has_locked()) {
     for (ReadQueue::Locked& each : queue_.take_locked()) serve_under_locks(std::move(each.read), each.met_at);
   }
@@ -537,11 +543,12 @@ void ReadPath::read_as_program(WaitingRead read) {
 
 void ReadPath::begin_search(WaitingRead read, WallMillis wall) {
   if (has_lost_lease(read)) return;
-  Result<std::unique_ptr<kv::IndexRead>> work =
-      state_machine_.begin_read(std::get<api::IndexRequest>(read.view(read_keys_).what), read.keyspace(), wall);
-  if (!work.ok()) return read.slot.free(), read.done({.status = work.status()});
+  const auto request = std::get<api::IndexRequest>(read.view(read_keys_).what);
   api::ReadReply reply = reply_now();
   set_served(reply, read.consistency);
+  if (derived_.are_asked_by(request, read.keyspace())) return derived_.begin({std::move(read), std::move(reply)}, wall);
+  Result<std::unique_ptr<kv::IndexRead>> work = state_machine_.begin_read(request, read.keyspace(), wall);
+  if (!work.ok()) return read.slot.free(), read.done({.status = work.status()});
   go_on_searching({.work = *std::move(work), .reply = std::move(reply), .read = std::move(read)});
 }
 
@@ -585,9 +592,15 @@ void ReadPath::end_turn_of_search(ReadQueue::Searching search, Result<bool> has_
   if (has_ended.ok() && !search.work->answer().is_built && !replica_.may_grow())
     search.work->answer().faults = {
         "building waits until a node uses less memory than --max-memory, and has space on its disk"};
-  const std::string answer = has_ended.ok() ? write_fields(search.work->answer()) : "";
-  const api::Item item{.found = true, .value = answer};
-  search.reply.status = has_ended.status();
+  Result<index::GroupAnswer> answer = std::move(search.work->answer());
+  if (!has_ended.ok()) answer = has_ended.status();
+  answer_search({std::move(search.read), std::move(search.reply)}, answer);
+}
+
+void ReadPath::answer_search(WaitingSearch search, const Result<index::GroupAnswer>& answer) {
+  const std::string bytes = answer.ok() ? write_fields(*answer) : "";
+  const api::Item item{.found = true, .value = bytes};
+  search.reply.status = answer.status();
   search.reply.items = {&item, 1};
   search.read.slot.free();
   search.read.done(search.reply);

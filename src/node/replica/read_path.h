@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/lifetime.h"
+#include "node/replica/derived_indexes.h"
 #include "node/replica/key_feed_keeper.h"
 #include "node/replica/long_reads.h"
 #include "node/replica/read_queue.h"
@@ -71,7 +72,8 @@ class ReadPath {
 
   const ReadQueue& queue() const { return queue_; }
   // Reads that wait. O(n).
-  size_t count() const { return queue_.count() + long_reads_.count(); }
+  size_t count() const { return queue_.count() + long_reads_.count() + derived_.search_count(); }
+  DerivedIndexes& derived_indexes() { return derived_; }
 
  private:
   raft::Core& core() const { return replica_.core(); }
@@ -128,6 +130,7 @@ class ReadPath {
   void go_on_searching(ReadQueue::Searching search);
   // Answers the search, or lets it wait for its next turn.
   void end_turn_of_search(ReadQueue::Searching search, Result<bool> has_ended);
+  void answer_search(WaitingSearch search, const Result<index::GroupAnswer>& answer);
 
   // --- Reads without the leader, and copies
   // Whether this replica has every write of other groups in the read's positions whose key it serves.
@@ -170,6 +173,7 @@ class ReadPath {
   WaitQueue& waits_;
   KeyFeedKeeper key_feeds_;
   LongReads long_reads_;
+  DerivedIndexes derived_;
 
   // Memory that is reused from one read to the next.
   kv::ReadOutcome outcome_;

@@ -89,7 +89,7 @@ Status Replica::start(NodeId self, const raft::Membership& founding, bool promis
     FLUX_RETURN_IF_ERROR(decoder.finish("the stored membership"));
   }
   FLUX_TRY(raft::Restore restore, log_.open(base, promised, last_term_of_version_0));
-  replayed_through_ = restore.last;
+  context_.replayed_through = restore.last;
   ++starts_;
   const raft::Options options = raft_options(host_.replica_options(), self, context_.is_control());
   FLUX_RETURN_IF_ERROR(options.validate());
@@ -327,7 +327,7 @@ void Replica::apply_membership(const Entry& entry) {
 }
 
 void Replica::on_check() {
-  if (state_machine().applied().index <= replayed_through_) return;
+  if (state_machine().applied().index <= context_.replayed_through) return;
   if (Status status = state_machine().write_changes(); !status.ok()) {
     return halt(std::move(status).with("the engine failed"));
   }
@@ -374,6 +374,7 @@ void Replica::on_halted() {
   reads_.retire();  // another replica can answer them
   // The core will not answer these requests any more.
   fail_all(Status(ErrorCode::kUnavailable, "the replica has stopped"));
+  reads_.derived_indexes().drop_all(false);
   host_.halted(*this, context_.halted);
 }
 
@@ -399,6 +400,7 @@ void Replica::end() {
     applier_.abandon();
     fail_all(context_.halted);
   }
+  reads_.derived_indexes().drop_all(true);
   context_.run_deferred();
 }
 

@@ -200,7 +200,6 @@ class Replica {
   ExpirySweeper sweeper_;
   ShardRates shard_rates_;
 
-  Index replayed_through_;  // the end of the log at the start
   uint64_t starts_ = 0;
   size_t unmeasured_bytes_ = 0;  // that were applied since the last ReplicaHost::wrote_much()
   bool apart_ = false;

@@ -141,6 +141,8 @@ class ReplicaContext {
   Status halted;
   bool is_retiring = false;
   bool has_paused_entry = false;  // see Applier
+  bool is_index_behind = false;   // see IndexQueue::is_behind()
+  Index replayed_through;         // the end of the log at the start
   std::optional<raft::SnapshotMeta> install;
   ClusterFacts facts;
   WorkerRecord record;

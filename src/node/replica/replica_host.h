@@ -6,8 +6,10 @@
 #include <string_view>
 
 #include "env/fiber.h"
+#include "node/replica/link_files.h"
 #include "node/replica/observer.h"
 #include "node/replica/rhythm.h"
+#include "node/replica/search_threads.h"
 #include "node/replica/txn_host.h"
 #include "raft/core.h"
 
@@ -29,9 +31,12 @@ struct WriteForward {
   api::SharedText script_head = {};  // see WriteWaiter
 };
 
-// The replicas of a worker share this thread and this fiber for long work.
+// The replicas of a worker share these means for long work.
 struct LongWork {
-  env::Executor& side_thread;                    // for long reads, and for freeing much memory
+  env::Executor& side_thread;  // for long reads, and for freeing much memory
+  env::Executor& background;   // for files
+  SearchThreads& search_threads;
+  const LinkFiles& links;
   std::unique_ptr<env::Fiber> spare_fiber = {};  // that no replica uses; may be null
 };
 

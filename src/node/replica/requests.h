@@ -166,9 +166,10 @@ struct WaitingRead : api::OwnedRead {
 
   api::ReadDone done;
   MonoTime deadline;
-  GroupId bound = kNoGroup;  // for one group's part of a count: that group
-  bool may_reroute = true;   // as in WriteWaiter
-  bool is_long = false;      // it has taken too long for the loop
+  GroupId bound = kNoGroup;   // for one group's part of a count: that group
+  bool may_reroute = true;    // as in WriteWaiter
+  bool is_long = false;       // it has taken too long for the loop
+  bool wants_leader = false;  // this node's replica cannot answer it now
   uint32_t attempts = 0;
   api::Stages stages;
   api::WaitClock waits;

@@ -383,6 +383,7 @@ api::Wait WritePath::wait_of_next() const {
   if (!core().may_propose().ok()) return kNone;  // the core will refuse the entry, and its writes go elsewhere
   if (committed_.engine_wait()) return committed_.engine_wait()->why;
   if (waits_for_copies() || waits_for_saves()) return kMemory;
+  if (replica_.is_index_behind) return kEngine;
   if (evictor_.is_behind() && waits_for_eviction()) return kEviction;
   // On a short disk, only deletions are gathered.
   const uint64_t kept = host_.admission().is_disk_short() ? kRoomForOtherLeaders : kRoomForDeletions;

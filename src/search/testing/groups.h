@@ -50,11 +50,14 @@ class Groups final : public Source {
       for (const Index& each : indexes) question.statistics->add(count_words(each, question.condition, meter));
     }
     FLUX_TRY(const Question sent, read_fields<Question>(write_fields(question), "a question"));
-    std::vector<Found> answers;
+    Found all;
     for (const Index& each : indexes) {
-      FLUX_TRY(answers.emplace_back(), search(each, sent, *this, meter));
+      FLUX_TRY(const Found found, search(each, sent, *this, meter));
+      all.total += found.total;
+      all.hits.append_range(found.hits);
     }
-    return merge(question, std::move(answers));
+    index::keep_first(question.condition.nearest_count(), question.limit, all.hits, all.total);
+    return all;
   }
   Result<Found> ask(std::string_view query, Question question = {}, const index::Parameters& parameters = {},
                     const index::WordOptions& options = {}) {

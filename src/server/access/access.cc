@@ -252,7 +252,8 @@ void Access::change_user(env::Loop& loop, api::AdminService& admin, Client by, s
     if (exists == Exists::kYes && present == nullptr) return Status(ErrorCode::kNotFound, "there is no such user");
     FLUX_TRY(std::string rules, edit_rules(present != nullptr ? present->text : std::string(), modifiers));
     // Older nodes would ignore these categories, also where a rule forbids them. They cannot read rules of databases.
-    for (const char* const rule : {" +@json", " -@json", " +@search", " -@search", " db=", " resetdbs"}) {
+    for (const char* const rule :
+         {" +@json", " -@json", " +@search", " -@search", " +@bloom", " -@bloom", " db=", " resetdbs"}) {
       if (rules.contains(rule)) FLUX_RETURN_IF_ERROR(check_version_reached(kVersion4, version));
     }
     return std::map<std::string, std::string>{{name, std::move(rules)}};

@@ -9,6 +9,52 @@
 namespace flux::server::grpc {
 namespace {
 
+proto::VectorOptions vector_message(const api::VectorOptions& options) {
+  proto::VectorOptions message;
+  message.set_dimensions(options.dimensions);
+  message.set_metric(static_cast<proto::VectorOptions::Metric>(options.metric));
+  message.set_type(static_cast<proto::VectorOptions::Type>(static_cast<int>(options.type) - 1));
+  message.set_hnsw(options.has_graph);
+  if (!options.has_graph) return message;
+  message.set_m(options.links);
+  message.set_ef_construction(options.ef_construction);
+  message.set_ef_runtime(options.ef_runtime);
+  return message;
+}
+
+Result<api::VectorOptions> vector_options_of(const proto::VectorOptions& message) {
+  if (!proto::VectorOptions::Type_IsValid(message.type()) || !proto::VectorOptions::Metric_IsValid(message.metric()) ||
+      message.metric() == proto::VectorOptions::METRIC_UNSPECIFIED)
+    return invalid_argument("a VECTOR needs a known type and metric");
+  api::VectorOptions options{.type = static_cast<api::ElementType>(message.type() + 1),
+                             .dimensions = message.dimensions(),
+                             .metric = static_cast<api::DistanceMetric>(message.metric()),
+                             .has_graph = message.hnsw()};
+  if (message.m() != 0) options.links = message.m();
+  if (message.ef_construction() != 0) options.ef_construction = message.ef_construction();
+  if (message.ef_runtime() != 0) options.ef_runtime = message.ef_runtime();
+  return options;
+}
+
+Result<api::IndexField> index_field_of(const proto::IndexField& message, bool is_of_json) {
+  if (!proto::IndexField::Kind_IsValid(message.kind()) || message.kind() == proto::IndexField::KIND_UNSPECIFIED)
+    return invalid_argument("a field must be TAG, NUMERIC, TEXT, VECTOR or GEO");
+  api::IndexField field{.name = message.name(),
+                        .path = !message.path().empty() ? message.path() : (is_of_json ? "$." : "") + message.name(),
+                        .kind = static_cast<api::FieldKind>(message.kind()),
+                        .separator = message.separator(),
+                        .is_case_sensitive = message.case_sensitive(),
+                        .is_unique = message.unique(),
+                        .indexes_missing = message.index_missing(),
+                        .indexes_empty = message.index_empty(),
+                        .has_no_stems = message.no_stems()};
+  if (field.kind == api::FieldKind::kText && message.weight() != 0) field.weight = message.weight();
+  if (field.kind == api::FieldKind::kVector) {
+    FLUX_TRY(field.vector, vector_options_of(message.vector()));
+  }
+  return field;
+}
+
 proto::IndexDefinition definition_message(const api::IndexDefinition& index) {
   proto::IndexDefinition message;
   message.set_name(index.name);
@@ -18,13 +64,19 @@ proto::IndexDefinition definition_message(const api::IndexDefinition& index) {
     proto::IndexField& field = *message.add_fields();
     field.set_name(each.name);
     field.set_path(each.path);
-    field.set_kind(each.kind == api::FieldKind::kTag ? proto::IndexField::TAG : proto::IndexField::NUMERIC);
+    field.set_kind(static_cast<proto::IndexField::Kind>(each.kind));
     field.set_separator(each.separator);
     field.set_case_sensitive(each.is_case_sensitive);
     field.set_unique(each.is_unique);
     field.set_index_missing(each.indexes_missing);
     field.set_index_empty(each.indexes_empty);
+    field.set_no_stems(each.has_no_stems);
+    if (each.kind == api::FieldKind::kText) field.set_weight(each.weight);
+    if (each.kind == api::FieldKind::kVector) *field.mutable_vector() = vector_message(each.vector);
   }
+  if (index.is_derived()) message.set_language(index.language);
+  if (index.stop_words)
+    message.mutable_stop_words()->mutable_words()->Assign(index.stop_words->begin(), index.stop_words->end());
   return message;
 }
 
@@ -50,19 +102,12 @@ void create_index(const proto::CreateIndexRequest& request, const LoopServices& 
   const proto::IndexDefinition& index = request.index();
   CreateIndex create{.source = index.on_json() ? api::IndexSource::kJson : api::IndexSource::kHash,
                      .prefixes = {index.prefixes().begin(), index.prefixes().end()}};
-  for (const proto::IndexField& field : index.fields()) {
-    const bool is_tag = field.kind() == proto::IndexField::TAG;
-    if (!is_tag && field.kind() != proto::IndexField::NUMERIC)
-      return fail(*call, invalid_argument("a field must be TAG or NUMERIC"));
-    create.schema.push_back(
-        {.name = field.name(),
-         .path = !field.path().empty() ? field.path() : (index.on_json() ? "$." : "") + field.name(),
-         .kind = is_tag ? api::FieldKind::kTag : api::FieldKind::kNumeric,
-         .separator = field.separator(),
-         .is_case_sensitive = field.case_sensitive(),
-         .is_unique = field.unique(),
-         .indexes_missing = field.index_missing(),
-         .indexes_empty = field.index_empty()});
+  create.words.language = index.language();
+  if (index.has_stop_words()) create.words.stop_words.emplace(std::from_range, index.stop_words().words());
+  for (const proto::IndexField& each : index.fields()) {
+    Result<api::IndexField> field = index_field_of(each, index.on_json());
+    if (!field.ok()) return fail(*call, field.status());
+    create.schema.push_back(*std::move(field));
   }
   send_index_call(services, call, {request.keyspace(), index.name(), std::move(create)}, index_status_message);
 }
@@ -89,7 +134,8 @@ void search_index(const proto::SearchRequest& request, const LoopServices& servi
   SearchIndex search{.sort_by = request.sort_by(),
                      .is_descending = request.descending(),
                      .cursor = request.cursor(),
-                     .wants_documents = !request.keys_only()};
+                     .wants_documents = !request.keys_only(),
+                     .text = {.wants_scores = true}};
   if (!request.query().empty()) search.query = request.query();
   if (request.limit() != 0) search.limit = request.limit();
   for (const auto& each : request.parameters()) search.parameters.emplace(each.first, each.second);
@@ -101,6 +147,7 @@ void search_index(const proto::SearchRequest& request, const LoopServices& servi
                     for (const index::Match& each : answer.found.matches) {
                       proto::SearchResponse::Match& match = *response.add_matches();
                       match.set_key(each.key);
+                      match.set_score(each.score);
                       for (const index::Part& part : each.parts) {
                         proto::SearchResponse::Field& field = *match.add_fields();
                         field.set_name(part.name);

@@ -126,7 +126,7 @@ void finish_slots_page(const std::shared_ptr<SlotScan>& scan) {
 
 Result<api::ValueType> collection_type_named(std::string_view name) {
   using enum api::ValueType;
-  for (const api::ValueType type : {kHash, kList, kSet, kSortedSet, kStream}) {
+  for (const api::ValueType type : {kHash, kList, kSet, kSortedSet, kStream, kBloom}) {
     if (name == api::name_of(type)) return type;
   }
   return invalid_argument("a key has an unknown type");

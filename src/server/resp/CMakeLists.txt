@@ -3,6 +3,7 @@ flux_library(server_resp
     session_admission.cc session_blocking.cc session_calls.cc session_controls.cc session_pending.cc session_programs.cc
     cluster/cluster_map.cc
     cluster/commands_cluster.cc cluster/commands_sentinel.cc cluster/sentinel.cc keys/commands_index.cc
+    keys/commands_search.cc keys/index_arguments.cc
     keys/commands_scan.cc keys/scan_cursor.cc operators/commands_access.cc operators/commands_client.cc
     operators/commands_process.cc operators/commands_server.cc operators/commands_slowlog.cc operators/commands_table.cc
     operators/controls.cc operators/eviction_setting.cc operators/monitor.cc pipeline/piecewise_reply.cc pipeline/positions.cc

@@ -82,6 +82,7 @@ void add_cluster_commands(Rows& rows);
 void add_connection_commands(Rows& rows);
 void add_function_commands(Rows& rows);
 void add_index_commands(Rows& rows);
+void add_search_commands(Rows& rows);
 void add_memory_commands(Rows& rows);
 void add_process_commands(Rows& rows);
 void add_pubsub_commands(Rows& rows);

@@ -11,10 +11,11 @@ Rows all_rows() {
   Rows rows = commands::data_rows();
   const size_t data_count = rows.all.size();
   for (const auto add :
-       {add_access_commands, add_client_commands, add_cluster_commands, add_connection_commands, add_function_commands,
-        add_index_commands, add_memory_commands, add_process_commands, add_pubsub_commands, add_scan_commands,
-        add_script_commands, add_sentinel_commands, add_server_commands, add_slowlog_commands, add_swap_commands,
-        add_table_commands, add_tracking_commands, add_transaction_commands, add_wait_commands}) {
+       {add_access_commands,   add_client_commands,   add_cluster_commands,     add_connection_commands,
+        add_function_commands, add_index_commands,    add_memory_commands,      add_process_commands,
+        add_pubsub_commands,   add_scan_commands,     add_search_commands,      add_script_commands,
+        add_sentinel_commands, add_server_commands,   add_slowlog_commands,     add_swap_commands,
+        add_table_commands,    add_tracking_commands, add_transaction_commands, add_wait_commands}) {
     add(rows);
   }
   for (const Command& each : std::span(rows.all).subspan(data_count)) {

@@ -5,6 +5,7 @@
 #include <mutex>
 
 #include "api/limits.h"
+#include "server/aggregations.h"
 #include "server/resp/nodes/deliveries.h"
 #include "server/resp/operators/idle_clients.h"
 #include "server/resp/pubsub/relay_host.h"
@@ -34,8 +35,14 @@ class DoorImpl final : public Door, public DoorView {
     pubsub_ = std::make_unique<PubSub>(loops);
     key_events_ = std::make_unique<KeyEvents>(services.front(), *pubsub_, options_.owners);
     key_events_->set_classes(options_.event_classes);
-    if (services.front().proxy == nullptr)
+    if (services.front().proxy == nullptr) {
       one_server_ = std::make_unique<OneServer>(*loops.front(), *this, options_.nodes, *pubsub_, *key_events_);
+      aggregations_ = std::make_shared<Aggregations>(
+          Aggregations::Options{.self = options_.nodes.self,
+                                .thread = options_.process.aggregation_thread,
+                                .memory_bytes_max = options_.process.memory_bytes_max,
+                                .pass_on = std::bind_front(&OneServer::read_cursor_at, one_server_.get())});
+    }
     sentinel_ = make_sentinel(services.front());
     for (size_t i = 0; i < services.size(); ++i) {
       const LoopServices& each = services[i];
@@ -67,6 +74,7 @@ class DoorImpl final : public Door, public DoorView {
           .default_level = each.default_level,
           .sentinel = sentinel_.get(),
           .one_server = one_server_.get(),
+          .aggregations = aggregations_.get(),
           .hides_cluster = options_.hides_cluster,
       });
       per_loop.idle_clients.emplace(*per_loop.context);
@@ -232,6 +240,8 @@ class DoorImpl final : public Door, public DoorView {
       case DoorRequest::kDelivery:
       case DoorRequest::kPrograms:
         return one_server_->confirm(kind, [done = std::move(done)]() mutable { done(std::string()); });
+      case DoorRequest::kCursor:
+        return aggregations_->serve(one_server_->loop, body, std::move(done));
       case DoorRequest::kReadiness:
         return sentinel_->ask_readiness([done = std::move(done)](bool is_up) mutable {
           done(is_up ? Result<std::string>(std::string()) : Status(ErrorCode::kUnavailable, "the node is not ready"));
@@ -327,9 +337,10 @@ class DoorImpl final : public Door, public DoorView {
   ScriptCache scripts_{options_.process.memory_bytes_max};
   std::unique_ptr<Controls> controls_;
   std::unique_ptr<PubSub> pubsub_;
-  PerLoops per_loop_;                      // does not change after open()
-  std::unique_ptr<KeyEvents> key_events_;  // ends before the sessions that wait for it
-  std::unique_ptr<OneServer> one_server_;  // null in a gateway
+  PerLoops per_loop_;                           // does not change after open()
+  std::unique_ptr<KeyEvents> key_events_;       // ends before the sessions that wait for it
+  std::unique_ptr<OneServer> one_server_;       // null in a gateway
+  std::shared_ptr<Aggregations> aggregations_;  // likewise
   std::shared_ptr<Sentinel> sentinel_;
   std::atomic<size_t> connections_max_;
   std::atomic<size_t> connections_ = 0;

@@ -20,6 +20,7 @@ class Reply final : public commands::Reply {
   void error(std::string_view text) override { line('-', text.substr(0, text.find_last_not_of("\r\n") + 1)); }
   void error(const Status& status) override;
   void integer(int64_t value) override;
+  void boolean(bool value) override { protocol_ >= 3 ? line('#', value ? "t" : "f") : integer(value ? 1 : 0); }
   void bulk(std::string_view bytes) override;
   void real(double value);
   void real(std::string_view decimal) override { protocol_ >= 3 ? line(',', decimal) : bulk(decimal); }

@@ -28,6 +28,10 @@
 #include "server/resp/tracking/tracking.h"
 #include "server/resp/usage.h"
 
+namespace flux::server {
+class Aggregations;
+}
+
 namespace flux::server::resp {
 
 class Deliveries;
@@ -147,9 +151,10 @@ struct SessionContext {
   Sentinel* sentinel = nullptr;              // of all loops
   FunctionCache functions = {};
   FoundScripts found_scripts = {};
-  OneServer* one_server = nullptr;   // of all loops; null in a gateway
-  Deliveries* deliveries = nullptr;  // null in a gateway
-  uint64_t relayed_programs = 0;     // that a gateway has opened so far
+  OneServer* one_server = nullptr;       // of all loops; null in a gateway
+  Deliveries* deliveries = nullptr;      // null in a gateway
+  Aggregations* aggregations = nullptr;  // of all loops; null in a gateway
+  uint64_t relayed_programs = 0;         // that a gateway has opened so far
   // Is called when a session has begun, and when it has got another user.
   std::function<void(Session&)> on_user = [](Session&) {};
   bool hides_cluster = false;  // see DoorOptions

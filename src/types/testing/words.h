@@ -42,7 +42,8 @@ inline Line leaves_of(std::string_view answer) {
   return leaves;
 }
 
-// A call of each row. The first letter of a key says its type: x is a stream, t a text, p a HyperLogLog.
+// A call of each row. The first letter of a key says its type: x is a stream, t a text, p a HyperLogLog, b a Bloom
+// filter.
 inline constexpr std::string_view kSampleCalls[] = {
     "hsetex h fnx ex 100 fields 2 a 1 b 2",
     "hgetex h px 5000000 fields 1 a",
@@ -217,6 +218,16 @@ inline constexpr std::string_view kSampleCalls[] = {
     "json.del j $.a[0:1]",
     "json.forget j2 $",
     "increx tn byfloat 1.5 lbound 0 ubound 1 saturate ex 100 enx",
+    "bf.reserve b 0.001 50 expansion 4",
+    "bf.add b a",
+    "bf.madd b a c",
+    "bf.insert b2 capacity 10 error 0.5 nonscaling items a c",
+    "bf.exists b a",
+    "bf.mexists b a d",
+    "bf.info b items",
+    "bf.card b",
+    "bf.scandump b 1",
+    "bf.loadchunk b 4 abc",
 };
 
 }  // namespace flux::types::testing

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/log.h"
+#include "server/index_calls.h"
 #include "server/resp/session.h"
 
 namespace flux::server::resp {
@@ -68,6 +69,14 @@ void OneServer::call_all_clients(env::Loop& home, ClientCall call, ClientsDone d
     }
     call_own_clients(call, parts.add());
     parts.end();
+  });
+}
+
+void OneServer::read_cursor_at(NodeId node, std::string call, api::CallDone done) {
+  loop.post([this, node, call = std::move(call), done = std::move(done)]() mutable {
+    if (!std::ranges::contains(doors.nodes(), node))
+      return done(Status(ErrorCode::kNotFound, std::string(kUnknownCursor)));
+    doors.call_slowly(node, DoorRequest::kCursor, call, std::move(done));
   });
 }
 

@@ -33,6 +33,8 @@ class OneServer {
   void call_own_clients(const ClientCall& call, ClientsDone done);
   // Serves kArrival, kDelivery or kPrograms. Call it on `loop`, where `done` runs, maybe inside the call.
   void confirm(DoorRequest kind, env::Task done);
+  // See Aggregations::Options::pass_on.
+  void read_cursor_at(NodeId node, std::string call, api::CallDone done);
 
   env::Loop& loop;
   OtherDoors doors;

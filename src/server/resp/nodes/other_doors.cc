@@ -13,14 +13,12 @@ bool OtherDoors::is_late(NodeId node) const {
 
 void OtherDoors::call(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done) {
   const auto began = open_calls_[node].insert(loop_.now());
-  std::string request(1, static_cast<char>(kind));
-  links_.call(node, request.append(body),
-              [this, node, began, done = std::move(done)](Result<std::string> answer) mutable {
-                std::multiset<MonoTime>& calls = open_calls_.at(node);
-                calls.erase(began);
-                if (calls.empty()) open_calls_.erase(node);
-                done(std::move(answer));
-              });
+  call_slowly(node, kind, body, [this, node, began, done = std::move(done)](Result<std::string> answer) mutable {
+    std::multiset<MonoTime>& calls = open_calls_.at(node);
+    calls.erase(began);
+    if (calls.empty()) open_calls_.erase(node);
+    done(std::move(answer));
+  });
 }
 
 void OtherDoors::ask(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done) {

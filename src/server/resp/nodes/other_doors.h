@@ -25,6 +25,7 @@ enum class DoorRequest : uint8_t {
   kArrival = 5,   // at once: the node has the messages before it
   kDelivery = 6,  // see CommitOrder::await_delivery()
   kPrograms = 7,  // see CommitOrder::await_programs()
+  kCursor = 8,    // a CursorCall, which is answered with its rows
 };
 
 // See node::Node::other_nodes(), call_door(), multicast() and call_door_behind_messages(). Null: there are no other
@@ -55,7 +56,11 @@ class OtherDoors {
   bool is_late(NodeId node) const;
   // `done` runs in a later turn, when the node has answered or its link has failed.
   void call(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done);
-  // The same, but `done` gets kTimeout as soon as the node is late. The request may still take effect.
+  // The same for a request that may take long, and so does not make the node late.
+  void call_slowly(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done) const {
+    links_.call(node, std::string(1, static_cast<char>(kind)).append(body), std::move(done));
+  }
+  // Like call(), but `done` gets kTimeout as soon as the node is late. The request may still take effect.
   void ask(NodeId node, DoorRequest kind, std::string_view body, api::CallDone done);
   // The same without a body. A node that is late gets no request.
   void confirm(NodeId node, DoorRequest kind, absl::AnyInvocable<void(bool has_answered)> done);

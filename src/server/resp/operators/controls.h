@@ -30,6 +30,7 @@ struct ProcessControl {
   std::shared_ptr<MemoryRoom> room = {};  // null: the memory has no limit
   // Runs the libraries that are being loaded.
   env::Executor* script_thread = nullptr;
+  env::Executor* aggregation_thread = nullptr;  // null: aggregations run on the loops
   // Returns the changes that would store what CONFIG SET has changed. Any thread.
   std::function<std::vector<api::SetSetting>()> changed_settings = [] { return std::vector<api::SetSetting>(); };
 };

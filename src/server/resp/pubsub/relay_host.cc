@@ -300,11 +300,12 @@ class DoorRelayHost final : public RelayHost {
     Result<IndexCall> call = read_fields<IndexCall>(bytes, "a call about an index");
     if (!call.ok()) return done(call.status());
     const std::shared_ptr<SessionContext> context = context_.lock();
-    call_index(context->loop, context->kv, context->admin, user, *std::move(call),
+    call_index(IndexServices{context->loop, context->kv, context->admin,
+                             context->traffic ? &*context->traffic : nullptr, context->aggregations},
+               user, *std::move(call),
                lifetime_.guard([done = std::move(done)](const Result<IndexAnswer>& answer) mutable {
                  answer.ok() ? done(std::string_view(write_fields(*answer))) : done(answer.status());
-               }),
-               context->traffic ? &*context->traffic : nullptr);
+               }));
   }
 
   void subscribe(const access::Principal& user, const RelayRequest& request, SubscriptionKind kind, RelayDone done) {

@@ -1,0 +1,11 @@
+// Turns the search of a client into the question for the groups.
+#pragma once
+
+#include "server/index_messages.h"
+
+namespace flux::server {
+
+// The lookup has no limit yet, and wants no documents. kInvalidArgument: the search does not fit the index.
+Result<index::Lookup> lookup_of(const SearchIndex& search, const api::IndexDefinition& index);
+
+}  // namespace flux::server
