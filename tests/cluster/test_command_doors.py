@@ -43,7 +43,7 @@ class Error(str):
 
 
 class Resp:
-    """Returns a map as a list of pairs, and all texts as bytes."""
+    """Returns a map as a list of pairs, a boolean as an integer, and all texts as bytes."""
 
     def __init__(self, port, protocol=2):
         with socket.create_connection(("127.0.0.1", port), timeout=20) as connection:
@@ -66,6 +66,8 @@ class Resp:
             return [self.reply() for _ in range(int(rest))]
         if kind == b"%":
             return [[self.reply(), self.reply()] for _ in range(int(rest))]
+        if kind == b"#":
+            return int(rest == b"t")
         if kind == b"-":
             return Error(re.sub("^(ERR|WRONGTYPE) ", "", rest.decode()))
         return int(rest) if kind == b":" else rest
