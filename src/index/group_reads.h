@@ -39,7 +39,7 @@ struct Match {
   static void fields(auto& self, auto& io) { io(self.key, self.rank, self.parts); }
 };
 
-// What a score needs to know about all documents. With the sum over all groups, no score depends on the sharding.
+// The counts over all documents that a score needs. With the sum over all groups, no score depends on the sharding.
 struct Statistics {
   uint64_t documents = 0;
   std::vector<uint64_t> lengths = {};  // the number of words, for each field

@@ -13,7 +13,7 @@
 
 namespace flux::server {
 
-// What the aggregations of a node share. Thread-safe.
+// The thread and the count of bytes that the aggregations of a node share. Thread-safe.
 struct AggregationMeans {
   env::Executor* thread = nullptr;  // null: the steps run on the loop
   std::atomic<size_t> bytes = 0;    // of all rows that aggregations hold

@@ -1,4 +1,4 @@
-// What clients ask about secondary indexes, and the answers. Both also travel between a gateway and a node.
+// The questions of clients about secondary indexes, and the answers. Both also travel between a gateway and a node.
 #pragma once
 
 #include <optional>

@@ -57,7 +57,7 @@ void write_parts(Reply& reply, const index::Match& match, bool is_row) {
   }
 }
 
-// What a reply shows of each match.
+// The parts of each match that a reply shows.
 struct Shown {
   bool keys = true;  // false: the matches are rows
   bool scores = false;

@@ -1,4 +1,4 @@
-// What the commands FT.* share: reading their arguments, and sending their calls.
+// The functions with which the commands FT.* read their arguments and send their calls.
 #pragma once
 
 #include <absl/functional/any_invocable.h>
