@@ -9,7 +9,7 @@ import redis
 
 from cluster import BIN, Cluster, wait_for
 from test_feeds import count_up
-from test_shards import running_plans
+from test_shards import running_plans, spread
 
 
 def test_a_load_through_the_client_sees_one_copy_while_nodes_die():
@@ -58,7 +58,7 @@ def test_the_client_follows_shards_to_nodes_that_it_was_not_told_of():
                                  "verify", "--wire", "--seconds", "10", "--quiet"], stdout=subprocess.PIPE,
                                 stderr=subprocess.PIPE, text=True)
         cluster.ctl("group", "add", "--voters", "n4", "n5", "n6")
-        wait_for("a move", lambda: running_plans(cluster), 20)
+        wait_for("a shard in the new group", lambda: spread(cluster).get(2), 20)
         wait_for("the end of the moves", lambda: not running_plans(cluster), 60)
         out, complaints = load.communicate(timeout=90)
         assert load.returncode == 0, complaints
