@@ -11,6 +11,7 @@
 #include "node/migration.h"
 #include "node/node_impl.h"
 #include "node/storage/replica_list.h"
+#include "node/storage/start_room.h"
 #include "node/upkeep/monitor_service.h"
 #include "node/upkeep/replication_service.h"
 
@@ -61,6 +62,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   FLUX_RETURN_IF_ERROR(world_.fs.create_dirs(options_.data_dir));
   FLUX_TRY(lock_, world_.fs.lock_dir(options_.data_dir));
   FLUX_TRY(identity_, open_identity(world_.fs, options_, ticket, world_.entropy));
+  const StartRoom room(world_.fs, options_);
   FLUX_TRY(known_peers_, KnownPeers::open(world_.fs, options_.data_dir));
   if (ticket != nullptr) FLUX_RETURN_IF_ERROR(known_peers_->learn(ticket->met));
   FLUX_TRY(ReplicaList replicas, ReplicaList::open(world_.fs, options_.data_dir));

@@ -172,6 +172,28 @@ def test_the_feed_of_a_watcher_leaves_the_disk_to_the_data():
             wait_for("room", lambda: not refusal(client, "SET", "key", os.urandom(MIB)), 15)
 
 
+def take_the_last_block(node, size):
+    """Ends the node, and starts it on a disk that a foreign file has filled."""
+    node.kill()
+    files = [path.stat() for path in node.data.rglob("*") if path.is_file()]
+    with open(node.data / "foreign", "wb") as file:
+        file.truncate(size * MIB - sum(max(each.st_size, 512 * each.st_blocks) for each in files))
+    node.start()
+
+
+def test_a_node_without_a_spare_segment_starts_on_a_full_disk():
+    for engine in ("memory", "rocksdb"):
+        with small_disks(engine, 400) as (cluster, client):
+            for round in range(2):
+                client.set(f"key{round}", "value")
+                take_the_last_block(cluster.nodes[0], 400)
+                cluster.wait_ready()
+                assert client.get(f"key{round}") == b"value" and client.flushall()
+                (cluster.nodes[0].data / "foreign").unlink()
+                wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)
+                restart(cluster)
+
+
 def test_another_program_takes_the_last_block():
     for engine in ("memory", "rocksdb"):
         with small_disks(engine, 400) as (cluster, client):
@@ -180,11 +202,7 @@ def test_another_program_takes_the_last_block():
                 client.rpush("queue", os.urandom(MIB))
             # The data has not filled the second segment.
             wait_for("a spare segment", (node.data / "wal" / f"wal-{3:016x}.log").exists)
-            node.kill()
-            used = sum(path.stat().st_size for path in node.data.rglob("*") if path.is_file())
-            with open(node.data / "foreign", "wb") as file:
-                file.truncate(400 * MIB - used)
-            node.start()
+            take_the_last_block(node, 400)
             cluster.wait_ready()
             assert len(client.lpop("queue")) == MIB and client.flushall()
             wait_for("room", lambda: not refusal(client, "SET", "after", 1), 30)

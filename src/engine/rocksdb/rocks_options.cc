@@ -85,6 +85,7 @@ rocksdb::Options common_options(const std::shared_ptr<rocksdb::Cache>& cache) {
   out.max_open_files = 1024;
   out.level_compaction_dynamic_level_bytes = true;
   out.bytes_per_sync = 1_MiB;
+  out.manifest_preallocation_size = 0;  // on a full disk it would take the room of the other files of an opening
   out.compression = rocksdb::kLZ4Compression;
   return out;
 }
