@@ -101,6 +101,7 @@ def test_replies_and_refusals():
         for line, reply in (("BF.ADD f a", 1), ("BF.ADD f a", 0), ("BF.MEXISTS f a b", [1, 0]), ("BF.CARD f", 1),
                             ("BF.CARD none", 0), ("TYPE f", b"MBbloom--"), ("BF.INFO f CAPACITY", [100])):
             assert run(client, line) == reply, line
+        assert run(client, "SCAN 0 COUNT 100000 TYPE MBbloom--")[1] == [b"f"]
         assert run(client, "BF.INFO f")[1::2] == [100, 240, 1, 1, 2]
         assert in_resp3(node, "BF.MEXISTS f a b") == b"*2\r\n#t\r\n#f\r\n"
         assert in_resp3(node, "BF.INFO f CAPACITY") == b"%1\r\n+Capacity\r\n:100\r\n"

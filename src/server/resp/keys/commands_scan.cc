@@ -159,8 +159,7 @@ struct ScanWalk {
   bool take(const api::ReadReply& read, const std::string& end) {
     for (const api::Item& item : read.items) {
       if (!page.add(item.key, is_visible(account->user, kScan, database, item.key))) return false;
-      const bool is_other = page.asked().type && *page.asked().type != api::name_of(item.type) && !item.is_document;
-      if (is_other) of_other_types.emplace(item.key);
+      if (!page.asked().asks_for(item.type) && !item.is_document) of_other_types.emplace(item.key);
     }
     left.start = read.scan_resume.empty() ? end : read.scan_resume;
     if (left.start.empty() || left.empty()) return page.end(), false;
@@ -307,8 +306,7 @@ bool has_type_in_script(RunningScript& script, std::string_view key, const ScanA
   api::OwnedReadReply seen;
   seen.assign(std::span(done.results));
   const api::Item& item = seen.view().items.front();
-  return asked.asks_for_documents() ? item.value == write_fields(api::Numbers{1})
-                                    : api::name_of(item.type) == asked.type;
+  return asked.asks_for_documents() ? item.value == write_fields(api::Numbers{1}) : asked.asks_for(item.type);
 }
 
 void scan_in_script(Call& call, Arguments arguments) {

@@ -16,7 +16,9 @@
 #include <vector>
 
 #include "api/keyspace.h"
+#include "api/query.h"
 #include "base/status.h"
+#include "base/text.h"
 #include "server/resp/command.h"
 
 namespace flux::server::resp {
@@ -43,6 +45,7 @@ struct ScanArguments {
 
   // TYPE calls a document a string, but the clients of RedisJSON ask for the name of its type.
   bool asks_for_documents() const { return type == "rejson-rl"; }
+  bool asks_for(api::ValueType of_key) const { return !type || *type == lower(api::name_of(of_key)); }
 };
 Result<ScanArguments> read_scan_arguments(Arguments arguments, api::KeyspaceRef keyspace);
 
