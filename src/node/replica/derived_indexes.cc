@@ -1,5 +1,7 @@
 #include "node/replica/derived_indexes.h"
 
+#include <set>
+
 #include <algorithm>
 #include <ranges>
 
@@ -27,7 +29,6 @@ void DerivedIndexes::maintain_queues() {
   bool is_behind = false;
   for (auto& [id, queue] : queues_) {
     queue.maintain(may_tidy);
-    if (queue.summary().is_built) new_ones_.erase(id);
     is_behind = is_behind || queue.is_behind();
   }
   if (std::exchange(replica_.is_index_behind, is_behind) && !is_behind) replica_.wake();
@@ -44,17 +45,16 @@ void DerivedIndexes::follow_definitions() {
     }
     each->second.take_searches(orphans);
     each->second.drop();
-    new_ones_.erase(each->first);
     each = queues_.erase(each);
     may_have_other_files_ = true;
   }
   for (const auto& [id, state] : indexes.all()) {
     if (!state.definition.is_derived() || queues_.contains(id)) continue;
     indexes.dirty().watch(state.definition);
-    queues_.try_emplace(id, replica_, state.definition, std::bind_front(&DerivedIndexes::finish, this, id));
+    const bool is_new =
+        indexes.dirty().has_begun(id) && replica_.state_machine().applied().index > replica_.replayed_through;
+    queues_.try_emplace(id, replica_, state.definition, is_new, std::bind_front(&DerivedIndexes::finish, this, id));
     may_have_other_files_ = true;
-    if (indexes.dirty().has_begun(id) && replica_.state_machine().applied().index > replica_.replayed_through)
-      new_ones_.insert(id);
   }
   // The node that asks finds out that the index was dropped.
   for (WaitingRead& read : orphans)
@@ -103,7 +103,7 @@ void DerivedIndexes::finish(api::IndexId id, WaitingSearch search, IndexJob& job
     if (!replica_.install)
       job.answer->built_percent =
           kv::built_percent(replica_.engine(), job.answer->served, queues_.at(id).summary().unbuilt);
-    job.answer->derived.is_rebuilding = !new_ones_.contains(id);
+    job.answer->derived.is_rebuilding = !queues_.at(id).is_new();
   }
   events_.answer(std::move(search), job.answer);
 }
@@ -122,7 +122,6 @@ void DerivedIndexes::drop_all(bool removes_files) {
   const bool had_some = !queues_.empty();
   for (auto& [id, queue] : queues_) queue.drop();
   queues_.clear();
-  new_ones_.clear();
   replica_.is_index_behind = false;
   if (had_some && removes_files) remove_other_files();
 }

@@ -6,7 +6,6 @@
 
 #include <functional>
 #include <map>
-#include <set>
 #include <vector>
 
 #include "api/eviction.h"
@@ -60,7 +59,6 @@ class DerivedIndexes {
   ReplicaContext& replica_;
   const Events events_;
   std::map<api::IndexId, IndexQueue> queues_;
-  std::set<api::IndexId> new_ones_;  // they were created while this replica ran, and have never been whole
   bool may_have_other_files_ = false;
 };
 

@@ -12,13 +12,16 @@ constexpr Micros kAbsorbingPause = Millis(10);
 constexpr Micros kPauseAfterObstacle = Millis(200);
 constexpr Micros kBacklogMax = Millis(1'000);
 constexpr size_t kBacklogKeysMax = 100'000;
+// The keys that wait will take memory, which no check of their writes has seen. It is at most this part of the limit.
+constexpr uint64_t kBacklogShareOfMemory = 128;
 
 }  // namespace
 
-IndexQueue::IndexQueue(ReplicaContext& replica, const api::IndexDefinition& definition, Done done)
+IndexQueue::IndexQueue(ReplicaContext& replica, const api::IndexDefinition& definition, bool is_new, Done done)
     : replica_(replica),
       id_(definition.id),
       done_(std::move(done)),
+      is_new_(is_new),
       index_(std::make_shared<KeptIndex>(replica.id(), definition)) {}
 
 IndexQueue::~IndexQueue() { replica_.host().loop().cancel(timer_); }
@@ -67,7 +70,7 @@ void IndexQueue::start_jobs() {
     job.changes_index = !job.question || !job.dirt.empty() || !index_->derived.equals(*job.view);
     if (job.changes_index && !running_.empty()) break;
     if (!running_.empty()) FLUX_PROBE("two searches run at the same time");
-    job.may_grow = !host.admission().over_memory();
+    job.may_grow = may_grow();
     running_.splice(running_.end(), waiting_, turn);
     index_->is_awaited = !waiting_.empty();
     host.long_work().search_threads.submit(
@@ -75,6 +78,12 @@ void IndexQueue::start_jobs() {
         lifetime_.guard([this, turn] { finish(turn); }));
   }
   index_->is_awaited = !waiting_.empty();
+}
+
+// A node that was full has had room for its indexes, so it must be able to build them again after a restart.
+bool IndexQueue::may_grow() const {
+  const Admission& admission = replica_.host().admission();
+  return !admission.over_memory() || (!is_new_ && admission.lasting_memory() < admission.room()->ceiling());
 }
 
 void IndexQueue::finish(std::list<Turn>::iterator place) {
@@ -114,9 +123,11 @@ void IndexQueue::sum_up(const Turn& turn) {
                       ? summary_.time_of_key
                       : (3 * summary_.time_of_key + job.absorbing_time / static_cast<int64_t>(job.absorbed_count)) / 4,
               .bytes = bytes,
+              .bytes_of_key = bytes / std::max<size_t>(derived.index().numbers(), 1),
               .live_bytes = static_cast<uint64_t>(static_cast<double>(bytes) * derived.index().live_share()),
               .stored_keys =
                   derived.backlog().keys.empty() ? turn.stored_keys : std::max(turn.stored_keys, summary_.stored_keys)};
+  is_new_ = is_new_ && !summary_.is_built;
   upkeep_not_before_ = replica_.host().loop().now() + (summary_.has_obstacle ? kPauseAfterObstacle : kAbsorbingPause);
 }
 
@@ -129,8 +140,10 @@ uint64_t IndexQueue::live_bytes() const {
 bool IndexQueue::is_behind() const {
   const size_t keys = dirt().keys.size() + queued_keys_ + summary_.waiting_keys;
   const auto is_long = [](const Turn& turn) { return turn.job->is_long_search.load(); };
+  const uint64_t limit = replica_.host().admission().memory_bytes_max();
   return !summary_.has_obstacle && std::ranges::none_of(running_, is_long) &&
-         (keys > portion(kBacklogKeysMax, 8) || summary_.time_of_key * static_cast<int64_t>(keys) > kBacklogMax);
+         (keys > portion(kBacklogKeysMax, 8) || summary_.time_of_key * static_cast<int64_t>(keys) > kBacklogMax ||
+          (limit != 0 && summary_.bytes_of_key * keys > limit / kBacklogShareOfMemory));
 }
 
 void IndexQueue::take_searches(std::vector<WaitingRead>& reads) {

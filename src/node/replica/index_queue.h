@@ -26,7 +26,7 @@ class IndexQueue {
   // Gets a search whose job has run.
   using Done = std::function<void(WaitingSearch search, IndexJob& job)>;
   // The state machine must watch the index, and the context must outlive this object.
-  IndexQueue(ReplicaContext& replica, const api::IndexDefinition& definition, Done done);
+  IndexQueue(ReplicaContext& replica, const api::IndexDefinition& definition, bool is_new, Done done);
   ~IndexQueue();
   IndexQueue(const IndexQueue&) = delete;
   IndexQueue& operator=(const IndexQueue&) = delete;
@@ -39,6 +39,8 @@ class IndexQueue {
   // Moves all searches to `reads`. Their jobs still absorb.
   void take_searches(std::vector<WaitingRead>& reads);
   size_t search_count() const { return search_count_; }
+  // Whether the index was created while this replica ran, and has never been whole.
+  bool is_new() const { return is_new_; }
   // Frees the index on another thread. Only the destructor may follow.
   void drop();
   // Waits for the disk. REQUIRES: the threads have ended.
@@ -53,6 +55,7 @@ class IndexQueue {
     bool has_obstacle = false;
     Micros time_of_key{0};  // of absorbing
     uint64_t bytes = 0;
+    uint64_t bytes_of_key = 0;
     uint64_t live_bytes = 0;   // without the dead documents
     uint64_t stored_keys = 0;  // of the engine, when the index last had all its changes
   };
@@ -73,12 +76,14 @@ class IndexQueue {
   kv::Dirt& dirt() const { return *replica_.state_machine().state().indexes.dirty().find(id_); }
   Turn& add_turn();
   void start_jobs();
+  bool may_grow() const;
   void finish(std::list<Turn>::iterator turn);
   void sum_up(const Turn& turn);
 
   ReplicaContext& replica_;
   const api::IndexId id_;
   const Done done_;
+  bool is_new_;
   std::shared_ptr<KeptIndex> index_;
   std::list<Turn> waiting_;
   std::list<Turn> running_;
