@@ -62,6 +62,7 @@ Status look_up(const search::Index& index, IndexView& view, const index::Lookup&
   }
   FLUX_TRY(search::Found found, search::search(index, search::question_of(lookup), view, meter));
   answer.total = found.total;
+  answer.derived.statistics = std::move(found.statistics);
   PartReader reader(view, lookup);
   for (size_t bytes = 0; search::Hit& hit : found.hits) {
     index::Match& match =

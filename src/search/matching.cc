@@ -18,8 +18,12 @@ using Kind = index::Condition::Kind;
 using Node = index::Condition::Node;
 
 constexpr size_t kConditionDepthMax = 1'024;
-// The words of one phrase may occur in so many fields of documents, which takes about 1 GiB.
-constexpr size_t kOccurrencesMax = 32'000'000;
+// The words of one phrase may occur in so many fields, and in some more for each document of the index. That bounds its
+// memory by 64 MiB, and about as much as the index has.
+constexpr size_t kOccurrencesMax = 2'000'000;
+constexpr size_t kOccurrencesOfDocumentMax = 16;
+// In one document they may have so many positions, which take 64 MiB.
+constexpr size_t kPositionsMax = 4'000'000;
 // The constants k1 and b of BM25.
 constexpr double kSaturation = 1.2;
 constexpr double kShareOfLength = 0.75;
@@ -116,6 +120,8 @@ double metres_between(const index::Point& one, const index::Point& other) {
   return 2 * kEarthRadius * std::asin(std::sqrt(std::min(half_chord, 1.0)));
 }
 
+Status too_frequent_words() { return {ErrorCode::kTooLarge, "the words of a phrase occur too often; shorten it"}; }
+
 // Each result has only visible documents.
 class Matcher {
  public:
@@ -128,13 +134,16 @@ class Matcher {
       stack.resize(stack.size() - node.operands);
       stack.push_back(operands_.size() - 1);
     }
-    const Statistics own = statistics_without_words(index);
-    const Statistics& all = scoring.statistics != nullptr ? *scoring.statistics : own;
+    own_.holders.resize(nodes_.size());
+    const Statistics& all = statistics();
     documents_ = static_cast<double>(all.documents);
     for (size_t place = 0; place < all.lengths.size(); ++place)
       mean_length_ +=
           index.definition().schema[place].weight * static_cast<double>(all.lengths[place]) / std::max(documents_, 1.0);
   }
+
+  // Those of this index have the holders of the words that were scored so far.
+  const Statistics& statistics() const { return scoring_.statistics != nullptr ? *scoring_.statistics : own_; }
 
   Result<Matches> match(size_t at) {
     if (!meter_.count(1 + index_.numbers() / 4'096)) return types::WorkMeter::stopped();
@@ -249,18 +258,20 @@ class Matcher {
     std::vector<Occurrence> occurrences = words_.find(word, open_phrases_ > 0);
     Matches matches{Bitmap(index_.numbers())};
     for (const Occurrence& each : occurrences) matches.docs.add(each.doc);
-    if (scoring_.is_wanted) matches.scores = score(at, word, occurrences);
+    if (scoring_.is_wanted) {
+      own_.holders[at] = count_holders(occurrences);
+      matches.scores = score(at, word, occurrences);
+    }
     if (open_phrases_ == 0) return matches;
-    if ((kept_count_ += occurrences.size()) > kOccurrencesMax)
-      return Status(ErrorCode::kTooLarge, "the words of a phrase occur too often; shorten it");
+    if ((kept_count_ += occurrences.size()) > kOccurrencesMax + kOccurrencesOfDocumentMax * index_.numbers())
+      return too_frequent_words();
     kept_[at] = std::move(occurrences);
     return matches;
   }
 
   // The counts of a field are added as integers, so that no score depends on the order of the expansions.
   std::vector<Matches::Score> score(size_t at, const index::Word& word, std::span<const Occurrence> occurrences) const {
-    const auto holders = static_cast<double>(scoring_.statistics != nullptr ? scoring_.statistics->holders[at]
-                                                                            : count_holders(occurrences));
+    const auto holders = static_cast<double>(statistics().holders[at]);
     const double weight = word.weight * std::log(1 + (std::max(documents_ - holders, 0.0) + 0.5) / (holders + 0.5));
     const double of_length = mean_length_ > 0 ? kSaturation * kShareOfLength / mean_length_ : 0;
     std::vector<Matches::Score> scores;
@@ -285,10 +296,12 @@ class Matcher {
     ++open_phrases_;
     FLUX_TRY(Matches matches, combine(at, Kind::kAnd));
     matches.docs.for_each([&](DocId doc) {
+      position_count_ = 0;
       if (const std::optional<std::vector<Stretch>> found = stretches_of(at, doc); found && found->empty())
         matches.docs.remove(doc);
-      return !meter_.has_stopped();
+      return !meter_.has_stopped() && position_count_ <= kPositionsMax;
     });
+    if (position_count_ > kPositionsMax) return too_frequent_words();
     drop_scores_of_others(matches);
     if (--open_phrases_ == 0) kept_.clear(), kept_count_ = 0;
     return matches;
@@ -305,7 +318,8 @@ class Matcher {
       std::optional<std::vector<Stretch>> found = stretches_of(operand, doc);
       if (node.kind == Kind::kOr ? !found : found && found->empty()) return found;
       if (!found) continue;
-      if (!meter_.count(found->size() * operands_[at].size() / 16)) return std::nullopt;
+      if (position_count_ > kPositionsMax || !meter_.count(found->size() * operands_[at].size() / 16))
+        return std::nullopt;
       const index::Word* const word = nodes_[operand].as<index::Word>();
       operands.push_back({*std::move(found), word != nullptr && word->follows_separator});
     }
@@ -328,6 +342,7 @@ class Matcher {
       }
     }
     meter_.count(2 + all.size() / 4);
+    position_count_ += all.size();
     std::ranges::sort(all);
     return all;
   }
@@ -339,11 +354,13 @@ class Matcher {
   types::WorkMeter& meter_;
   WordFinder words_{index_, meter_};
   std::vector<std::vector<size_t>> operands_;  // of each node
+  Statistics own_ = statistics_without_words(index_);
   double documents_ = 0;
   double mean_length_ = 0;
   size_t open_phrases_ = 0;
   std::map<size_t, std::vector<Occurrence>> kept_;  // of the words in those phrases, by node
   size_t kept_count_ = 0;
+  size_t position_count_ = 0;  // of their words in one document
 };
 
 bool fits(const api::IndexDefinition& index, const Node& node, bool is_last) {
@@ -401,7 +418,9 @@ Statistics count_words(const Index& index, const index::Condition& condition, ty
 
 Result<Matches> find_matches(const Index& index, const index::Condition& condition, Scoring scoring,
                              TrueDistances& distances, types::WorkMeter& meter) {
-  Result<Matches> matches = Matcher(index, condition, scoring, distances, meter).match(condition.nodes.size() - 1);
+  Matcher matcher(index, condition, scoring, distances, meter);
+  Result<Matches> matches = matcher.match(condition.nodes.size() - 1);
+  if (matches.ok() && scoring.is_wanted && scoring.statistics == nullptr) matches->statistics = matcher.statistics();
   return meter.has_stopped() ? types::WorkMeter::stopped() : std::move(matches);
 }
 

@@ -18,6 +18,7 @@ struct Matches {
   };
   Bitmap docs = {};
   std::vector<Score> scores = {};  // ascending by document. Other matches have the score 0
+  Statistics statistics = {};      // of this index, if the scores have used them
 };
 
 // kInvalidArgument unless the condition fits the index. The other functions require this.

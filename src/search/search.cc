@@ -31,7 +31,7 @@ class Search {
     FLUX_TRY(matches_, find_matches(index_, question_.condition, scoring, distances_, meter_));
     const index::Nearest* const nearest = nearest_of(question_);
     if (nearest != nullptr) matches_.docs.intersect(vectors_of(nearest->origin).nodes().docs());
-    Found found{.total = matches_.docs.count()};
+    Found found{.total = matches_.docs.count(), .statistics = std::move(matches_.statistics)};
     if (question_.limit == 0) return found;
     std::map<DocId, std::string> nearness;
     if (nearest != nullptr) {

@@ -42,6 +42,7 @@ struct Found {
   uint64_t total = 0;
   // With a Nearest, one group may have more than the limit: see index::keep_first().
   std::vector<Hit> hits = {};
+  Statistics statistics = {};  // as in Matches
 };
 
 // The vectors of a condition from which a hit shows its distance. They point into the condition.

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <ranges>
 
 #include "api/keyspace.h"
 
@@ -11,10 +12,11 @@ namespace {
 // No phrase spans two elements of an array, and neither does a search with a usual slop.
 constexpr uint32_t kPositionsBetweenTexts = 100;
 
-// The distances of Levenshtein between a word that grows, and each beginning of a wanted one.
+// The distances of Levenshtein between a word that grows, and each beginning of a wanted one. Only the beginnings of
+// nearly its own length can be similar, so a character costs the same however long the words are.
 class EditDistances {
  public:
-  explicit EditDistances(std::string_view wanted) {
+  EditDistances(std::string_view wanted, size_t edits) : edits_(edits) {
     while (!wanted.empty()) wanted_.push_back(take_character(wanted));
     row_.resize(wanted_.size() + 1);
   }
@@ -25,23 +27,33 @@ class EditDistances {
                                   [](uint32_t sum, char byte) { return sum << 8 | static_cast<uint8_t>(byte); });
   }
 
-  void begin_word() { std::ranges::iota(row_, 0U); }
-  // Returns the least distance that the word can still have.
-  uint32_t append(uint32_t character) {
-    uint32_t diagonal = row_[0]++, least = row_[0];
-    for (size_t i = 1; i < row_.size(); ++i) {
-      const uint32_t replaced = diagonal + (wanted_[i - 1] == character ? 0 : 1);
-      diagonal = row_[i];
-      row_[i] = std::min({replaced, row_[i] + 1, row_[i - 1] + 1});
-      least = std::min(least, row_[i]);
-    }
-    return least;
+  void begin_word() {
+    length_ = 0;
+    std::ranges::iota(row_ | std::views::take(edits_ + 1), size_t{0});
   }
-  uint32_t distance() const { return row_.back(); }
+  // Returns whether the word can still be similar.
+  bool append(uint32_t character) {
+    ++length_;
+    const size_t first = length_ - std::min(length_, edits_), last = std::min(length_ + edits_, wanted_.size());
+    if (first > last) return false;
+    size_t diagonal = first > 0 ? row_[first - 1] : 0, left = edits_ + 1, least = left;
+    for (size_t i = first; i <= last; ++i) {
+      const size_t above = i < length_ + edits_ ? row_[i] : edits_ + 1;
+      const size_t replaced = i > 0 ? diagonal + (wanted_[i - 1] == character ? 0 : 1) : length_;
+      row_[i] = left = std::min({replaced, above + 1, left + 1});
+      diagonal = above;
+      least = std::min(least, left);
+    }
+    return least <= edits_;
+  }
+  // REQUIRES: the last append() has returned true.
+  bool is_similar() const { return wanted_.size() <= length_ + edits_ && row_.back() <= edits_; }
 
  private:
+  const size_t edits_;
   std::vector<uint32_t> wanted_;
-  std::vector<uint32_t> row_;
+  std::vector<size_t> row_;
+  size_t length_ = 0;  // of the word
 };
 
 }  // namespace
@@ -99,14 +111,13 @@ std::vector<const Postings*> TextField::expand(const index::Word& word, const st
 // When the beginning of a word is too different, this skips all words that share it.
 std::vector<const Postings*> TextField::find_similar(const index::Word& word, types::WorkMeter& meter) const {
   std::vector<const Postings*> found;
-  EditDistances distances(word.text);
+  EditDistances distances(word.text, word.edits);
   for (auto at = words_.terms().begin(); at != words_.terms().end() && !meter.has_stopped();) {
     std::string_view rest = at->first;
     bool has_hope = true;
     distances.begin_word();
-    while (has_hope && !rest.empty() && meter.count(1 + word.text.size() / 16))
-      has_hope = distances.append(EditDistances::take_character(rest)) <= word.edits;
-    if (has_hope && distances.distance() <= word.edits) found.push_back(&at->second);
+    while (has_hope && !rest.empty() && meter.count()) has_hope = distances.append(EditDistances::take_character(rest));
+    if (has_hope && distances.is_similar()) found.push_back(&at->second);
     at = has_hope ? std::next(at)
                   : words_.terms().lower_bound(api::after_prefix({at->first.data(), at->first.size() - rest.size()}));
   }

@@ -377,6 +377,22 @@ TEST_F(Shelf, a_bad_query_is_refused_with_its_cause) {
   for (const auto& [query, cause] : cases) EXPECT_THAT(error_of(query), HasSubstr(cause)) << query.substr(0, 40);
 }
 
+TEST_F(Shelf, a_phrase_with_too_many_positions_is_refused) {
+  std::string text, phrase;
+  for (int i = 0; i < 100'000; ++i) text += "ab ";
+  for (int i = 0; i < 50; ++i) phrase += "ab ";
+  put("long", {text});
+  EXPECT_THAT(find("\"ab ab ab\""), ElementsAre("long"));
+  EXPECT_THAT(error_of("\"" + phrase + "\""), HasSubstr("occur too often"));
+}
+
+TEST_F(Shelf, a_fuzzy_word_costs_as_much_as_its_length) {
+  const std::string word(50'000, 'w');
+  put("long", {word + "x"});
+  EXPECT_THAT(find("%" + word + "%"), ElementsAre("long"));
+  EXPECT_LT(groups.meter.steps(), 4 * word.size());
+}
+
 TEST_F(Shelf, a_search_that_must_stop_has_no_answer) {
   struct Impatient final : types::WorkMeter::Supervisor {
     bool may_go_on(uint64_t) override { return false; }

@@ -17,6 +17,20 @@ constexpr size_t kAggregatedPageBytesTarget = 2_MiB;
 constexpr std::string_view kKeyName = "__key";
 constexpr std::string_view kScoreName = "__score";
 
+// A step reads the first element if a field of the schema is an array, as in RediSearch. So that element is asked for,
+// too, just before its field.
+std::vector<index::Part> with_first_elements(std::vector<index::Part> parts, const api::IndexDefinition& index,
+                                             const std::set<std::string>& inputs) {
+  std::vector<index::Part> all;
+  for (index::Part& part : parts) {
+    const Result<size_t> place = index.place_of(part.text);
+    if (inputs.contains(part.name) && place.ok() && index.schema[*place].kind != api::FieldKind::kVector)
+      all.emplace_back(part.name, index.schema[*place].path + "[0]");
+    all.push_back(std::move(part));
+  }
+  return all;
+}
+
 }  // namespace
 
 Result<std::shared_ptr<Aggregation>> Aggregation::make(env::Loop& loop, std::shared_ptr<IndexGroups> groups,
@@ -70,7 +84,8 @@ Result<std::vector<index::Part>> Aggregation::choose_parts(const AggregateIndex&
       return invalid_argument(
           fmt::format("'{}' is not loaded, and not in the schema", api::key_text(name.substr(0, 255))));
   }
-  if (!call.loads_all || index.source == api::IndexSource::kJson) return parts;
+  if (index.source == api::IndexSource::kJson) return with_first_elements(std::move(parts), index, pipeline_->inputs());
+  if (!call.loads_all) return parts;
   for (index::Part& part : parts) {
     if (const Result<size_t> place = index.place_of(part.text); place.ok()) part.text = index.schema[*place].path;
     if (part.name != part.text) aliases_.push_back(std::move(part));
@@ -105,7 +120,7 @@ void Aggregation::on_page(Result<index::GroupAnswer> page) {
   if (!page.ok()) return std::exchange(done_, nullptr)(page.status());
   match_count_ = page->total;
   has_all_ = has_nearest || page->matches.size() < lookup_.limit || page->total == page->matches.size();
-  if (!has_all_) lookup_.after = page->matches.back().rank;
+  if (!has_all_) turn_page(lookup_, *page);
   run_apart([this, matches = std::move(page->matches)]() mutable { return add_matches(std::move(matches)); });
 }
 
@@ -142,6 +157,7 @@ search::Row Aggregation::row_of(index::Match match) const {
       match.parts.push_back({alias.name, field->text});
   }
   for (index::Part& part : match.parts) {
+    if (!row.empty() && row.back().name == part.name) continue;  // the array after its first element
     search::Cell& cell = row.emplace_back(std::move(part.name), std::move(part.text));
     if (!numeric_names_.contains(cell.name)) continue;
     if (const std::optional<double> number = search::number_of(cell.value)) cell.value = *number;

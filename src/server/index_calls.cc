@@ -162,14 +162,17 @@ class IndexJob : public std::enable_shared_from_this<IndexJob> {
 
   void skip_page(Found found) {
     if (found.matches.size() < lookup_.limit) return found.matches.clear(), answer(std::move(found));
-    lookup_.after = found.matches.back().rank;
+    turn_page(lookup_, found);
     search_from(offset_ - lookup_.limit);
   }
 
   void take_page(Found found) {
     std::vector<index::Match>& matches = found.matches;
-    if (!matches.empty() && matches.size() == lookup_.limit && found.total > matches.size())
-      found.cursor = lookup_.condition.nearest() != nullptr ? std::to_string(matches.size()) : matches.back().rank;
+    if (!matches.empty() && matches.size() == lookup_.limit && found.total > matches.size()) {
+      turn_page(lookup_, found);
+      found.cursor = lookup_.condition.nearest() != nullptr ? std::to_string(matches.size())
+                                                            : cursor_of(lookup_, groups_->index());
+    }
     matches.erase(matches.begin(), matches.begin() + static_cast<ptrdiff_t>(std::min<size_t>(offset_, matches.size())));
     answer(std::move(found));
   }

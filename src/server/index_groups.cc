@@ -143,7 +143,7 @@ void IndexGroups::end_round(const std::shared_ptr<Round>& round) {
 
 // A first round sums what the scores need, so that they do not depend on the sharding.
 void IndexGroups::look_up(const index::Lookup& lookup, Done done) {
-  if (!index_.is_derived() || admin_.groups_of(index_.keyspace).size() <= 1 ||
+  if (!index_.is_derived() || lookup.derived.statistics || admin_.groups_of(index_.keyspace).size() <= 1 ||
       !search::question_of(lookup).needs_statistics())
     return find_matches(lookup, std::move(done));
   find_matches(
@@ -156,9 +156,10 @@ void IndexGroups::look_up(const index::Lookup& lookup, Done done) {
 }
 
 void IndexGroups::find_matches(const index::Lookup& lookup, Done done) {
-  auto cut = [nearest = lookup.condition.nearest_count(), limit = lookup.limit,
+  auto cut = [nearest = lookup.condition.nearest_count(), limit = lookup.limit, statistics = lookup.derived.statistics,
               done = std::move(done)](Result<index::GroupAnswer> all) mutable {
     if (!all.ok()) return done(std::move(all));
+    if (statistics) all->derived.statistics = *std::move(statistics);
     index::keep_first(nearest, limit, all->matches, all->total);
     size_t bytes = 0;
     for (const index::Match& match : all->matches) bytes += match.bytes();
@@ -226,6 +227,11 @@ void IndexGroups::verify(std::string_view cursor, Done done) {
                                     .done = std::move(go_on),
                                     .began = loop_.now(),
                                     .only = at->group}));
+}
+
+void turn_page(index::Lookup& lookup, const index::GroupAnswer& page) {
+  lookup.after = page.matches.back().rank;
+  if (!page.derived.statistics.holders.empty()) lookup.derived.statistics = page.derived.statistics;
 }
 
 Status index_is_being_built(const index::GroupAnswer& answer) {

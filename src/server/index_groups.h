@@ -50,6 +50,10 @@ class IndexGroups : public std::enable_shared_from_this<IndexGroups> {
   const api::IndexDefinition index_;
 };
 
+// Lets a lookup go on after a page of its matches. It keeps the statistics of that page, or any write would change all
+// scores, and so move matches across the end of the page. REQUIRES: the page has a match.
+void turn_page(index::Lookup& lookup, const index::GroupAnswer& page);
+
 // The error for a search that has to wait, from the answer of the groups.
 Status index_is_being_built(const index::GroupAnswer& answer);
 

@@ -12,6 +12,12 @@ namespace {
 
 constexpr size_t kReturnedPartsMax = 1'024;
 
+struct DerivedCursor {
+  std::string after;
+  std::optional<index::Statistics> statistics;
+  static void fields(auto& self, auto& io) { io(self.after, self.statistics); }
+};
+
 Status check_limits(const SearchIndex& search) {
   if (search.limit > index::kMatchesMax || search.offset > kSearchOffsetMax) {
     return invalid_argument(
@@ -52,6 +58,12 @@ Result<index::Lookup> lookup_of(const SearchIndex& search, const api::IndexDefin
   if (lookup.condition.nearest() == nullptr) lookup.after = search.cursor;
   if (index.is_derived()) {
     lookup.derived = {.sort_by = search.sort_by, .wants_scores = search.text.wants_scores};
+    if (!lookup.after.empty()) {
+      Result<DerivedCursor> cursor = read_fields<DerivedCursor>(search.cursor, "a cursor");
+      if (!cursor.ok()) return invalid_argument("the cursor is malformed");
+      lookup.after = std::move(cursor->after);
+      lookup.derived.statistics = std::move(cursor->statistics);
+    }
     FLUX_RETURN_IF_ERROR(search::check_question(index, search::question_of(lookup)));
   } else if (!search.sort_by.empty()) {
     FLUX_TRY(const size_t place, index.place_of(search.sort_by));
@@ -64,6 +76,10 @@ Result<index::Lookup> lookup_of(const SearchIndex& search, const api::IndexDefin
     if (index.source == api::IndexSource::kJson) FLUX_RETURN_IF_ERROR(types::json::Path::parse(part.text).status());
   }
   return lookup;
+}
+
+std::string cursor_of(const index::Lookup& lookup, const api::IndexDefinition& index) {
+  return index.is_derived() ? write_fields(DerivedCursor{lookup.after, lookup.derived.statistics}) : lookup.after;
 }
 
 }  // namespace flux::server

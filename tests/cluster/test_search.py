@@ -255,6 +255,18 @@ def test_aggregations_and_their_cursors_at_any_node():
             assert "Cursor not found" in error_of(clients[0], "FT.CURSOR", "READ", "books", gone)
 
 
+def test_the_steps_of_an_aggregation_take_the_first_element_of_an_array():
+    with Cluster(1) as cluster:
+        client = raw(cluster.nodes[0])
+        for name, more in (("rows", ""), ("derived", "$.t AS t TEXT")):
+            run(client, f"FT.CREATE {name} ON JSON SCHEMA $.n AS n NUMERIC $.g AS g TAG {more}")
+            for key, document in (("a", {"n": [5, 7], "g": ["x", "y"]}), ("b", {"n": 2, "g": "x"}),
+                                  ("c", {"n": 1, "g": "[1]"})):
+                client.execute_command("JSON.SET", key, "$", json.dumps(document))
+            assert run(client, f"FT.AGGREGATE {name} * GROUPBY 1 @g REDUCE SUM 1 @n AS s SORTBY 1 @s")[1:] == [
+                [b"g", b"[1]", b"s", b"1"], [b"g", b"x", b"s", b"7"]]
+
+
 def test_saved_links_may_be_old_or_damaged():
     with Cluster(1) as cluster:
         node, library = cluster.nodes[0], Library("HASH", "HNSW")
@@ -296,6 +308,25 @@ def test_an_index_that_does_not_fit_says_so_and_can_be_dropped():
         library.create(client)
         run(client, "CONFIG SET maxmemory 0")
         library.check(client)
+
+
+def test_a_node_that_an_index_has_filled_searches_after_a_restart():
+    with Cluster(1, flags=["--max-memory", "64MiB"]) as cluster:
+        node, chance = cluster.nodes[0], random.Random(1)
+        client = raw(node)
+        run(client, "FT.CREATE i SCHEMA t TEXT")
+        for first in range(0, 100_000, 500):
+            pipeline = client.pipeline(transaction=False)
+            for number in range(first, first + 500):
+                pipeline.hset(number, "t", "all " + " ".join(chance.randbytes(4).hex() for _ in range(60)))
+            if any(isinstance(each, redis.RedisError) for each in pipeline.execute(raise_on_error=False)):
+                break
+        count = client.dbsize()
+        assert 500 < count < 50_000
+        node.kill()
+        node.start()
+        cluster.wait_ready()
+        assert run(raw(node), "FT.SEARCH i all LIMIT 0 0") == [count]
 
 
 def test_a_cache_with_an_index_is_evicted_and_not_emptied():
@@ -373,3 +404,31 @@ def test_http_grpc_and_fluxctl_show_scores_and_distances():
         request = index_pb.SearchRequest(name="g", query="x=>[KNN 1 @v $v]", parameters={"v": packed([0, 0])})
         match, = call("Search", request, index_pb.SearchResponse).matches
         assert (match.key, match.fields[0].value) == (b"k01", b"1") and match.score > 0
+
+
+def test_pages_by_score_have_each_key_once_while_others_change():
+    for flags in (["--groups", "1"], SPREAD):
+        with Cluster(1, flags=flags) as cluster:
+            node = cluster.nodes[0]
+            client = connect(node)
+            run(client, "FT.CREATE i SCHEMA t TEXT")
+            for number in range(60):
+                client.hset(f"k{number:02}", "t", "fox " + "x " * (number % 3))
+            keys, page = [], {"cursor": ""}
+            while "cursor" in page and len(keys) < 200:
+                client.delete("other") or client.hset("other", "t", "unrelated words")
+                query = urllib.parse.urlencode({"query": "fox", "limit": 7, "cursor": page["cursor"]})
+                page = json.loads(http("GET", node.http, f"/search/i?{query}")[1])
+                keys += [match["key"] for match in page["matches"]]
+            assert keys == [f"k{number:02}" for number in sorted(range(60), key=lambda number: number % 3)]
+
+
+def test_http_takes_the_longest_vector():
+    with Cluster(1) as cluster, Gateway(cluster) as gateway:
+        vector = [-1.2345678901234567e-05] * 32_768
+        run(connect(cluster.nodes[0]), "FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 32768 DISTANCE_METRIC L2")
+        connect(cluster.nodes[0]).hset("k", "v", packed(vector))
+        path = "/search/i?" + urllib.parse.urlencode({"query": "*=>[KNN 1 @v $vector]", "keys_only": "true"})
+        for port in (cluster.nodes[0].http, gateway.http):
+            status, page = http("POST", port, path, vector)
+            assert status == 200 and json.loads(page)["matches"][0]["key"] == "k", page

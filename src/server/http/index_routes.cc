@@ -13,6 +13,8 @@
 namespace flux::server::http {
 namespace {
 
+constexpr size_t kBytesOfNumberMax = 32;  // in an array of JSON
+
 namespace json = boost::json;
 
 using IndexAction = decltype(IndexCall::what);
@@ -254,6 +256,7 @@ void add_index_operations(Operations& operations) {
   add("POST", "/search/{name}", "Searches with the array of numbers in the body as $vector",
       serve_index<search_of, matches_json>, of_search);
   operations.back().body_schema = [] { return json::object{{"type", "array"}, {"items", {{"type", "number"}}}}; };
+  operations.back().body_bytes_max = api::kDimensionsMax * kBytesOfNumberMax;
   of_search.push_back({"query", "vector", "An array of numbers, such as [0.5,1], which the query names $vector"});
   add("GET", "/search/{name}", "Returns a page of the keys of an index that match a query",
       serve_index<search_of, matches_json>, of_search);
