@@ -62,7 +62,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   FLUX_RETURN_IF_ERROR(world_.fs.create_dirs(options_.data_dir));
   FLUX_TRY(lock_, world_.fs.lock_dir(options_.data_dir));
   FLUX_TRY(identity_, open_identity(world_.fs, options_, ticket, world_.entropy));
-  const StartRoom room(world_.fs, options_);
+  std::optional<StartRoom> room(std::in_place, world_.fs, options_);
   FLUX_TRY(known_peers_, KnownPeers::open(world_.fs, options_.data_dir));
   if (ticket != nullptr) FLUX_RETURN_IF_ERROR(known_peers_->learn(ticket->met));
   FLUX_TRY(ReplicaList replicas, ReplicaList::open(world_.fs, options_.data_dir));
@@ -79,6 +79,7 @@ Status NodeImpl::start(const JoinTicket* ticket) {
   // A snapshot may have filled the disk just before a crash, and the next step needs space.
   for (const auto& [group, record] : replicas.all()) FLUX_RETURN_IF_ERROR(snapshots_->remove_incomplete(group));
   FLUX_RETURN_IF_ERROR(count_boot(world_.fs, options_, identity_, world_.entropy));
+  room.reset();  // before the workers measure the disk
   const bool has_data = !replicas.all().empty();
   pin_ = std::make_unique<VersionPin>(world_.fs, options_, identity_, has_data);
   FLUX_RETURN_IF_ERROR(start_workers(std::move(replicas)));
