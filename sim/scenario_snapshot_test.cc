@@ -650,6 +650,7 @@ TEST(Scenario, the_log_grows_with_the_state) {
     std::set<Index> seen;
     for (int i = 0; i < writes; ++i) {
       EXPECT_TRUE(nodes.put(only, "k" + std::to_string(i % 400), std::string(1'000, 'v')).ok());
+      nodes.pass(Millis(5));  // so the count does not depend on how many writes one snapshot lasts
       seen.insert(nodes.status(only).snapshot_index);
     }
     return seen.size() - 1;

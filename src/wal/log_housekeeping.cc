@@ -43,6 +43,9 @@ void Log::advance_floor() {
   if (durable_through() == appended_) {
     floor_ = needed;
     housekeeping_due_ = false;
+  } else if (needed == floor_ && durable_segment_ == live_.back()->id && durable_through() >= moved_through_) {
+    // A busy log is never durable to its end, but what is under way frees nothing.
+    housekeeping_due_ = false;
   } else {
     floor_when_durable_ = {appended_, needed};
   }

@@ -30,6 +30,20 @@ TEST_F(WalHousekeepingTest, rotation_finds_a_segment_ready) {
   EXPECT_TRUE(wal->wants_maintenance());
 }
 
+TEST_F(WalHousekeepingTest, maintenance_ends_although_an_entry_is_always_under_way) {
+  open();
+  uint64_t last = 0;
+  while (last < 6) append_big(1, ++last);
+  compact(1, 5, 1);
+  for (int round = 0; round < 3; ++round) {
+    commit();
+    append(1, ++last, 1, {"a"});
+    maintain();
+  }
+  EXPECT_FALSE(wal->wants_maintenance());
+  EXPECT_EQ(wal->stats().segments_live, 1u);
+}
+
 TEST_F(WalHousekeepingTest, a_prefilled_segment_never_grows) {
   options.prefill = true;
   open();
