@@ -129,13 +129,13 @@ def show_reads(nodes):
 
 
 def show_search(nodes, records):
-    print('Indexing their descriptions, and searching: FT.SEARCH packages "distributed key value store"')
+    print('Indexing their descriptions, and searching: FT.SEARCH packages "key value store"')
     client = Resp(nodes[2].resp)
     client.call(b"FT.CREATE packages PREFIX 1 about: SCHEMA summary TEXT".split())
     summaries = [(name, record.partition(b"\nDescription: ")[2].split(b"\n")[0]) for name, record in records]
     for at in range(0, len(summaries), BATCH):
         client.call(*[[b"HSET", b"about:" + name, b"summary", summary] for name, summary in summaries[at:at + BATCH]])
-    (reply,) = client.call([b"FT.SEARCH", b"packages", b"distributed key value store", b"LIMIT", b"0", b"3"])
+    (reply,) = client.call([b"FT.SEARCH", b"packages", b"key value store", b"LIMIT", b"0", b"3"])
     if isinstance(reply, Exception):
         raise SystemExit(f"   the search failed: {reply}")
     for key, (_, summary) in zip(reply[1::2], reply[2::2]):
