@@ -16,7 +16,7 @@ LARGE = ("limits", "large_transactions")  # the files of cluster tests that send
 ON_DISK = ("full_disks", "kills", "layers", "lost_disks", "startup")  # those that are about files and syncs
 # Tests that keep all threads of a node busy. A data race ends the server with code 66, and so fails the test.
 RACES = {"client": "", "kills": "", "resp_door": "", "shards": "", "gateway": "[.](large|limits|each_request|sigterm)",
-         "steady": "[.](long_reads|a_transaction)"}
+         "steady": "[.](long_reads|a_transaction)", "search": "move_and|each_search|cursors|pages_by"}
 # Recording where each block was allocated takes a sixth of the time. A test that is run by hand shows the whole stacks.
 # Memory that goes back to the system every five seconds is soon needed again.
 FAST_ASAN = {"ASAN_OPTIONS": "malloc_context_size=2:allocator_release_to_os_interval_ms=60000"}
