@@ -142,7 +142,7 @@ class Matcher {
           index.definition().schema[place].weight * static_cast<double>(all.lengths[place]) / std::max(documents_, 1.0);
   }
 
-  // Those of this index have the holders of the words that were scored so far.
+  // The index's own statistics count the holders of a word only once that word was scored.
   const Statistics& statistics() const { return scoring_.statistics != nullptr ? *scoring_.statistics : own_; }
 
   Result<Matches> match(size_t at) {
